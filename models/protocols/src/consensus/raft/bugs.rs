@@ -1,684 +1,549 @@
 //! Seeded bugs of elections, replication, commands and reads.
+//!
+//! Their models use no reductions (symmetry, dropping obsolete messages), because those are
+//! designed for the correct machine and could hide a bug.
 
-#![expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "each seeded bug changes one thing and leaves the rest alone"
-)]
-
-use quorate_checker::check::Check;
-use quorate_checker::variant::Mutation;
-use quorate_machine::{Input, Machine as _, NodeId, NodeSet, Outbox, Output, State};
+use quorate_papers_models::raft_paper::properties::{
+    ELECTION_SAFETY, LEADER_COMPLETENESS, LOG_MATCHING, STATE_MACHINE_SAFETY,
+};
 use quorate_protocols::consensus::raft::{
-    Call, Durable, Event, Index, Leader, Leadership, Message, Position, Progress, Raft, Reply,
-    Role, Term, Timer, Volatile, unchecked,
+    Call, Event, Index, Leader, Message, Position, Raft, Reply, Role, Term, Timer, unchecked,
 };
 
-use super::history::ClientHistory;
+use super::bounds::{no_ops, one_term, quorum_checks, read_index, terms, two_terms};
+use super::clients::Op::{Get, Increment, Put, Retry};
+use super::history::OWN_TERM;
+use super::model::{model, serving};
+use super::prefixes::{DIVERGED, FIGURE_8};
 use super::properties::{
-    A_LEADER_COMMITS, ELECTION_SAFETY, FAIR_RUNS, LEADER_APPEND_ONLY, LEADER_COMPLETENESS,
-    LINEARIZABLE, LOG_MATCHING, MATCH_INDEX, OWN_TERM, STATE_MACHINE_SAFETY, SURVIVES, is_leader,
+    A_LEADER_COMMITS, LEADER_APPEND_ONLY, LOGS_CONVERGE, MATCH_INDEX, SURVIVES, is_leader,
 };
-use super::script::Op::{Get, Increment, Put, Retry};
-use super::script::Script;
-use super::{
-    Cluster, DIVERGED, FIGURE_8, FOUR_TERMS, Model, NO_OPS, ONE_TERM, PAIR, READS, THREE, TWO_READ,
-    fair_runs, model, reading_twice, serving,
-};
-use crate::common::prelude::with;
+use super::{after_first_commit, followers_crash, on_fair_runs, two_reads};
+use crate::common::prelude::*;
+use crate::common::properties::LINEARIZABLE;
 
-/// A seeded bug. The checks that [`checks`] returns describe each bug.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Bug {
-    HalfElects,
-    VoteForgotten,
-    TermForgotten,
-    VoteCountedTwice,
-    LateVoteCounted,
-    VotesWithoutTheTerm,
-    StepDownClearsVote,
-    FollowingClearsVote,
-    NoUpToDateCheck,
-    LastTermAlone,
-    VoteOutlivesItsTerm,
-    PreVotesForAnyone,
-    HalfCommits,
-    LogForgotten,
-    CountsOlderTerms,
-    LeaderOverwritesEntries,
-    NeverStepsDown,
-    NeverBacksOff,
-    NoConsistencyCheck,
-    TruncatesAlways,
-    TruncatesNever,
-    CommitsItsOwnTail,
-    AcknowledgesItsOwnTail,
-    AcceptsStaleLeader,
-    ForgetsSessions,
-    ReadsAnywhere,
-    ReadsUnconfirmed,
-    ReadsTooEarly,
-    ReadReusesRound,
+pub(super) fn add(suite: &mut Suite) {
+    of_counting_votes(suite);
+    of_voting(suite);
+    of_committing(suite);
+    of_replicating(suite);
+    of_log_repair(suite);
+    of_accepting_entries(suite);
+    of_clients(suite);
 }
 
-/// A model with a seeded bug. The model uses no reductions (symmetry, dropping obsolete messages),
-/// because they are designed for the correct machine and could hide the bug.
-pub(super) fn buggy(
-    bug: impl Mutation<Raft> + Copy,
-    name: &str,
-    cluster: Cluster,
-    clients: &[Script],
-) -> Model {
-    model(name, cluster, clients, &with(bug))
-}
-
-/// A model with a seeded bug, no reductions, and clients that wait for replies.
-pub(super) fn buggy_serving(
-    bug: impl Mutation<Raft> + Copy,
-    name: &str,
-    cluster: Cluster,
-    clients: &[Script],
-) -> Model<ClientHistory> {
-    serving(name, cluster, clients, &with(bug))
-}
-
-pub(super) fn checks() -> Vec<Check> {
-    let checks = [of_elections(), of_leaders(), of_followers(), of_clients()];
-    checks.into_iter().flatten().collect()
-}
-
-fn of_elections() -> Vec<Check> {
-    let one_crash = Cluster {
-        crashes: 1,
-        ..ONE_TERM
-    };
-    vec![
-        Check::violates(ELECTION_SAFETY, || {
-            buggy(Bug::HalfElects, "half-elects", PAIR, &[])
-                .describe("half of the members elect a leader")
-        }),
-        Check::violates(ELECTION_SAFETY, move || {
-            buggy(Bug::VoteForgotten, "vote-forgotten", one_crash, &[])
-                .describe("the vote is not on disk")
-        }),
-        Check::violates(ELECTION_SAFETY, move || {
-            buggy(Bug::TermForgotten, "term-forgotten", one_crash, &[])
-                .describe("neither term nor vote is on disk")
-        }),
-        Check::violates(ELECTION_SAFETY, || {
-            let cluster = Cluster {
-                members: 4,
-                ..ONE_TERM
-            };
-            buggy(Bug::VoteCountedTwice, "vote-counted-twice", cluster, &[])
-                .describe("a vote that arrives twice counts twice")
-        }),
-        Check::violates(ELECTION_SAFETY, || {
-            buggy(Bug::LateVoteCounted, "late-vote", THREE, &[])
-                .describe("a vote of an earlier election counts in the present one")
-        }),
-        Check::violates(ELECTION_SAFETY, || {
-            let bug = Bug::VotesWithoutTheTerm;
-            buggy(bug, "votes-without-the-term", ONE_TERM, &[])
-                .describe("a member votes, and does not adopt the term")
-        }),
-        Check::violates(ELECTION_SAFETY, || {
-            let cluster = Cluster {
-                leadership: Leadership::CheckQuorum,
-                ..ONE_TERM
-            };
-            buggy(
-                Bug::StepDownClearsVote,
-                "step-down-clears-vote",
-                cluster,
-                &[],
-            )
-            .describe("a leader that steps down clears its vote")
-        }),
-        Check::violates(ELECTION_SAFETY, || {
-            let bug = Bug::FollowingClearsVote;
-            buggy(bug, "following-clears-vote", ONE_TERM, &[])
-                .describe("a member that learns who leads its term clears its vote")
-        }),
-        Check::violates(LEADER_COMPLETENESS, || {
-            buggy(
-                Bug::NoUpToDateCheck,
-                "no-up-to-date-check",
-                THREE,
-                &[&[Put("A")]],
-            )
-            .describe("a member votes for a candidate whose log lacks entries of its own")
-        }),
-        Check::violates(LEADER_COMPLETENESS, || {
-            buggy(
-                Bug::LastTermAlone,
-                "last-term-alone",
-                THREE,
-                &[&[Put("A"), Put("B")]],
-            )
-            .describe("a voter compares logs by the term of their last entry alone")
-        }),
-        Check::violates(A_LEADER_COMMITS, || {
-            buggy(
-                Bug::VoteOutlivesItsTerm,
-                "vote-outlives-its-term",
-                NO_OPS,
-                &[],
-            )
-            .describe("a vote is not cleared for the next term")
-        }),
-    ]
-}
-
-fn of_leaders() -> Vec<Check> {
-    let mut all = of_committing();
-    all.extend(of_replicating());
-    all
-}
-
-fn of_committing() -> Vec<Check> {
-    vec![
-        Check::violates(SURVIVES, || {
-            buggy(Bug::HalfCommits, "half-commits", PAIR, &[&[Put("A")]])
-                .describe("a leader commits what half of the members have")
-        }),
-        Check::violates(MATCH_INDEX, || {
-            let cluster = Cluster { crashes: 1, ..PAIR };
-            buggy(Bug::LogForgotten, "log-forgotten", cluster, &[&[Put("A")]])
-                .describe("the log is not on disk")
-        }),
-        Check::violates(OWN_TERM, || {
-            buggy(
-                Bug::CountsOlderTerms,
-                "counts-older-terms",
-                THREE,
-                &[&[Put("A")]],
-            )
-            .describe("a leader commits whatever a majority has")
-        }),
-        Check::violates(LEADER_COMPLETENESS, || {
-            buggy(
-                Bug::CountsOlderTerms,
-                "figure-8-counted",
-                FOUR_TERMS,
-                &[&[Put("A"), Put("B")]],
-            )
-            .begins_after(DIVERGED, &FIGURE_8)
-            .describe("Figure 8 of the paper: an old entry is committed, but a new leader lacks it")
-        }),
-    ]
-}
-
-fn of_replicating() -> Vec<Check> {
-    let two = Cluster {
-        members: 2,
-        ..NO_OPS
-    };
-    vec![
-        Check::violates(LEADER_APPEND_ONLY, || {
-            buggy(
-                Bug::LeaderOverwritesEntries,
-                "leader-overwrites-entries",
-                PAIR,
-                &[&[Put("A"), Put("B")]],
-            )
-            .describe("a leader overwrites entries that no follower has acknowledged")
-        }),
-        Check::violates(LOG_MATCHING, || {
-            buggy(
-                Bug::NeverStepsDown,
-                "never-steps-down",
-                THREE,
-                &[&[Put("A"), Put("B")]],
-            )
-            .describe("a leader that learns of a later term continues to lead in it")
-        }),
-        Check::violates(A_LEADER_COMMITS, move || {
-            buggy(Bug::NeverBacksOff, "never-backs-off", two, &[])
-                .describe("a leader does not go back where logs conflict")
-        }),
-    ]
-}
-
-fn of_followers() -> Vec<Check> {
-    let mut all = of_log_repair();
-    all.extend(of_accepting_entries());
-    all
-}
-
-fn of_log_repair() -> Vec<Check> {
-    vec![
-        Check::violates(LOG_MATCHING, || {
-            buggy(
-                Bug::NoConsistencyCheck,
-                "no-consistency-check",
-                PAIR,
-                &[&[Put("A"), Put("B")]],
-            )
-            .describe("a follower appends entries wherever its log ends")
-        }),
-        Check::violates(SURVIVES, || {
-            buggy(
-                Bug::TruncatesAlways,
-                "truncates-always",
-                PAIR,
-                &[&[Put("A"), Put("B")]],
-            )
-            .describe(
-                "a follower drops all entries after those of a message, although none conflicts",
-            )
-        }),
-        Check::violates(FAIR_RUNS, || {
-            fair_runs("conflict-never-repaired", &with(Bug::TruncatesNever)).describe(
-                "a follower keeps the entry of a deposed leader forever, though every message \
-                 arrives",
-            )
-        }),
-        Check::violates(STATE_MACHINE_SAFETY, || {
-            buggy(
-                Bug::TruncatesNever,
-                "truncates-never",
-                THREE,
-                &[&[Put("A"), Put("B")]],
-            )
-            .describe("a follower keeps entries that conflict")
-        }),
-    ]
-}
-
-fn of_accepting_entries() -> Vec<Check> {
-    vec![
-        Check::violates(STATE_MACHINE_SAFETY, || {
-            buggy(
-                Bug::CommitsItsOwnTail,
-                "commits-its-own-tail",
-                THREE,
-                &[&[Put("A"), Put("B"), Put("C")]],
-            )
-            .describe("a follower commits beyond the last new entry")
-        }),
-        Check::violates(MATCH_INDEX, || {
-            let bug = Bug::AcknowledgesItsOwnTail;
-            buggy(
-                bug,
-                "acknowledges-its-own-tail",
-                THREE,
-                &[&[Put("A"), Put("B")]],
-            )
-            .describe("a follower acknowledges its whole log")
-        }),
-        Check::violates(MATCH_INDEX, || {
-            buggy(
-                Bug::AcceptsStaleLeader,
-                "accepts-stale-leader",
-                THREE,
-                &[&[Put("A"), Put("B")]],
-            )
-            .describe("a follower appends entries of the leader of an earlier term")
-        }),
-    ]
-}
-
-fn of_clients() -> Vec<Check> {
-    vec![
-        Check::violates(LINEARIZABLE, || {
-            buggy_serving(
-                Bug::ForgetsSessions,
-                "forgets-sessions",
-                PAIR,
-                &[&[Increment, Retry]],
-            )
-            .describe("a command takes effect as often as it is sent")
-        }),
-        Check::violates(LINEARIZABLE, || {
-            let cluster = Cluster {
-                terms: 1,
-                ..TWO_READ
-            };
-            buggy_serving(
-                Bug::ReadsAnywhere,
-                "reads-anywhere",
-                cluster,
-                &[&[Put("A"), Get]],
-            )
-            .describe("any member answers reads")
-        }),
-        Check::violates(LINEARIZABLE, || {
-            buggy_serving(
-                Bug::ReadsUnconfirmed,
-                "reads-unconfirmed",
-                READS,
-                &[&[Put("A"), Get]],
-            )
-            .describe("a leader answers reads without a round that confirms its leadership")
-        }),
-        Check::violates(LINEARIZABLE, || {
-            reading_twice("read-reuses-round", &with(Bug::ReadReusesRound)).describe(
-                "a ReadIndex round has the id of an earlier one, whose answers confirm it (etcd, \
-                 issue 20418)",
-            )
-        }),
-        Check::violates(LINEARIZABLE, || {
-            buggy_serving(
-                Bug::ReadsTooEarly,
-                "reads-too-early",
-                READS,
-                &[&[Put("A"), Get]],
-            )
-            .describe("a leader answers reads before it has committed an entry of its term")
-        }),
-    ]
-}
-
-pub(super) fn leader_mut(state: &mut State<Raft>) -> Option<&mut Leader> {
-    match &mut state.volatile.role {
-        Role::Leader(leader) => Some(leader),
-        _ => None,
-    }
-}
-
-/// Changes the progress of each follower, if the node is a leader.
-pub(super) fn change_progress(state: &mut State<Raft>, change: impl Fn(&mut Progress)) {
-    if let Some(leader) = leader_mut(state) {
-        unchecked::change_progress(leader, change);
-    }
-}
-
-impl Mutation<Raft> for Bug {
-    fn boot(
-        &self,
-        correct: &dyn Fn(&mut Durable, &mut Outbox<Raft>) -> Volatile,
-        durable: &mut Durable,
-        out: &mut Outbox<Raft>,
-    ) -> Volatile {
-        match self {
-            Self::VoteForgotten => durable.vote = None,
-            Self::TermForgotten => {
-                durable.term = Term(0);
-                durable.vote = None;
-            }
-            Self::LogForgotten => durable.log.truncate(Index(0)),
-            _ => {}
-        }
-        correct(durable, out)
-    }
-
-    fn modify_input(
-        &self,
-        correct: &Raft,
-        state: &mut State<Raft>,
-        input: Input<Raft>,
-        out: &mut Outbox<Raft>,
-    ) -> Option<Input<Raft>> {
-        match input {
-            Input::Call(call) => self.modify_call(correct, state, call, out),
-            Input::Message { from, message } => match message {
-                Message::AppendEntries { .. } => {
-                    self.modify_entries(correct, state, (from, message), out)
-                }
-                Message::Conflict { .. } if *self == Self::NeverBacksOff => None,
-                _ => self.modify_election(correct, state, (from, message), out),
-            },
-            Input::Timer(Timer::Quorum) if *self == Self::StepDownClearsVote => {
-                correct.on_timer(state, Timer::Quorum, out);
-                if !is_leader(&state.volatile) {
-                    state.durable.vote = None;
-                }
-                None
-            }
-            Input::Timer(_) => Some(input),
-        }
-    }
-
-    fn modify_output(
-        &self,
-        correct: &Raft,
-        before: &State<Raft>,
-        state: &mut State<Raft>,
-        mut outputs: Vec<Output<Raft>>,
-    ) -> Vec<Output<Raft>> {
-        let mut out = Outbox::default();
-        match self {
-            Self::HalfElects | Self::HalfCommits => self.count_half(correct, state, &mut out),
-            Self::CountsOlderTerms => count_all_terms(correct, state, &mut out),
-            Self::NeverStepsDown if before.durable.term < state.durable.term => {
-                if is_leader(&before.volatile) {
-                    state.volatile.role = before.volatile.role.clone();
-                    out.set_timer(Timer::Heartbeat);
-                    out.cancel_timer(Timer::Election);
+fn of_counting_votes(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    table
+        .bug("half-elects", "half of the members elect a leader")
+        .changes("election::on_vote")
+        .after_step(|node| {
+            let (members, term) = (node.machine.members, node.state.durable.term);
+            let mut out = Outbox::default();
+            for other in members {
+                if let Role::Candidate { votes } = node.state.volatile.role
+                    && members.len() <= 2 * votes.len()
+                {
+                    let vote = Message::Vote { term };
+                    node.machine.on_message(node.state, other, vote, &mut out);
                 }
             }
-            Self::AcknowledgesItsOwnTail => {
-                for output in &mut outputs {
-                    if let Output::Send { message, .. } = output
-                        && let Message::Appended { matching, .. } = message
-                    {
-                        *matching = state.durable.log.last().index;
-                    }
-                }
+            node.outputs.extend(out.drain());
+        })
+        .breaks(ELECTION_SAFETY, one_term(2));
+    table
+        .bug("vote-forgotten", "the vote is not on disk")
+        .changes("boot")
+        .before_boot(|disk| disk.vote = None)
+        .breaks(ELECTION_SAFETY, one_term(3).crashes(1));
+    table
+        .bug("term-forgotten", "neither term nor vote is on disk")
+        .changes("boot")
+        .before_boot(|disk| (disk.term, disk.vote) = (Term(0), None))
+        .breaks(ELECTION_SAFETY, one_term(3).crashes(1));
+    table
+        .bug(
+            "vote-counted-twice",
+            "a vote that arrives twice counts twice",
+        )
+        .changes("election::on_vote")
+        .on_input(|node, input| {
+            if let Input::Message { from, message } = input
+                && let Message::Vote { .. } = message
+                && let Role::Candidate { votes } = node.state.volatile.role
+                && votes.contains(*from)
+            {
+                let others = node.machine.members.difference(votes);
+                *from = others.iter().next().unwrap_or(*from);
             }
-            _ => {}
-        }
-        outputs.extend(out.drain());
-        outputs
-    }
+        })
+        .breaks(ELECTION_SAFETY, one_term(4));
+    table
+        .bug(
+            "late-vote",
+            "a vote of an earlier election counts in the present one",
+        )
+        .changes("election::on_vote")
+        .on_message(|node, _, message| {
+            if let Message::Vote { term } = message {
+                *term = node.state.durable.term;
+            }
+        })
+        .breaks(ELECTION_SAFETY, two_terms(3));
 }
 
-impl Bug {
-    fn modify_call(
-        self,
-        correct: &Raft,
-        state: &mut State<Raft>,
-        mut call: Call,
-        out: &mut Outbox<Raft>,
-    ) -> Option<Input<Raft>> {
-        match (self, &mut call) {
-            (
-                Self::ForgetsSessions,
-                Call::Command {
-                    call_id,
-                    request_id,
-                    ..
-                },
-            ) => request_id.serial = *call_id,
-            (Self::LeaderOverwritesEntries, Call::Command { .. }) => {
-                let commit = state.volatile.commit;
-                if let Some(leader) = leader_mut(state) {
-                    let matching = leader.progress.values().map(|progress| progress.matching);
-                    let kept = matching.fold(commit, Index::max);
-                    state.durable.log.truncate(kept);
+fn of_voting(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    table
+        .bug(
+            "votes-without-the-term",
+            "a member votes, and does not adopt the term",
+        )
+        .changes("election::on_request_vote")
+        .on_message(|node, from, message| {
+            if let Message::RequestVote { term, last } = *message
+                && node.state.durable.term < term
+                && node.state.durable.log.last() <= last
+            {
+                node.out.send(from, Message::Vote { term });
+                return Handling::Ignore;
+            }
+            Handling::Pass
+        })
+        .breaks(ELECTION_SAFETY, one_term(3));
+    table
+        .bug(
+            "step-down-clears-vote",
+            "a leader that steps down clears its vote",
+        )
+        .changes("quorum_check::on_quorum_check")
+        .on_timer(|node, timer| {
+            if *timer == Timer::Quorum {
+                node.machine.on_timer(node.state, *timer, node.out);
+                if !is_leader(&node.state.volatile) {
+                    node.state.durable.vote = None;
                 }
             }
-            (Self::ReadsAnywhere, Call::Read { call_id, key }) => {
-                let reply = Reply::Value(state.volatile.store.values.get(key).cloned());
-                let call_id = *call_id;
-                out.emit(Event::Replied { call_id, reply });
-                return None;
+            Handling::ignore_if(*timer == Timer::Quorum)
+        })
+        .breaks(ELECTION_SAFETY, one_term(3).set(quorum_checks));
+    table
+        .bug(
+            "following-clears-vote",
+            "a member that learns who leads its term clears its vote",
+        )
+        .changes("follow")
+        .on_message(|node, _, message| {
+            if let Message::AppendEntries { term, .. } = *message
+                && term == node.state.durable.term
+            {
+                node.state.durable.vote = None;
             }
-            (Self::ReadsTooEarly, Call::Read { .. }) => {
-                correct.on_call(state, call, out);
-                let commit = state.volatile.commit;
-                if let Some(leader) = leader_mut(state) {
-                    for read in &mut leader.reads {
-                        read.index = commit;
-                    }
-                }
-                return None;
+        })
+        .breaks(ELECTION_SAFETY, one_term(3));
+    table
+        .bug(
+            "no-up-to-date-check",
+            "a member votes for a candidate whose log lacks entries of its own",
+        )
+        .changes("election::on_request_vote")
+        .on_message(|node, _, message| {
+            if let Message::RequestVote { last, .. } = message {
+                *last = node.state.durable.log.last().max(*last);
             }
-            (Self::ReadReusesRound, Call::Read { .. }) => {
-                if let Some(leader) = leader_mut(state) {
-                    leader.round = leader.round.saturating_sub(1);
-                }
-            }
-            (Self::ReadsUnconfirmed, Call::Read { .. }) => {
-                correct.on_call(state, call, out);
-                let term = state.durable.term;
-                let round = leader_mut(state)?.round;
-                for other in correct.members {
-                    let matching = Index(0);
-                    let answer = Message::Appended {
-                        term,
-                        matching,
-                        round,
-                    };
-                    correct.on_message(state, other, answer, out);
-                }
-                return None;
-            }
-            _ => {}
-        }
-        Some(Input::Call(call))
-    }
-
-    fn modify_election(
-        self,
-        correct: &Raft,
-        state: &mut State<Raft>,
-        (mut from, mut message): (NodeId, Message),
-        out: &mut Outbox<Raft>,
-    ) -> Option<Input<Raft>> {
-        let own_last = state.durable.log.last();
-        let own_term = state.durable.term;
-        match (self, &mut message, &mut state.volatile.role) {
-            (Self::NoUpToDateCheck, Message::RequestVote { last, .. }, _) => {
-                *last = own_last.max(*last);
-            }
-            (Self::LastTermAlone, Message::RequestVote { last, .. }, _) => {
-                *last = if own_last.term <= last.term {
-                    own_last
+        })
+        .breaks(LEADER_COMPLETENESS, two_terms(3).client([Put("A")]));
+    table
+        .bug(
+            "last-term-alone",
+            "a voter compares logs by the term of their last entry alone",
+        )
+        .changes("election::on_request_vote")
+        .on_message(|node, _, message| {
+            if let Message::RequestVote { last, .. } = message {
+                let own = node.state.durable.log.last();
+                *last = if own.term <= last.term {
+                    own
                 } else {
                     Position::default()
                 };
             }
-            (Self::VoteOutlivesItsTerm, Message::RequestVote { term, .. }, _)
-                if own_term < *term =>
+        })
+        .breaks(
+            LEADER_COMPLETENESS,
+            two_terms(3).client([Put("A"), Put("B")]),
+        );
+    table
+        .bug(
+            "vote-outlives-its-term",
+            "a vote is not cleared for the next term",
+        )
+        .changes("adopt_term")
+        .on_message(|node, from, message| {
+            if let Message::RequestVote { term, .. } = *message
+                && node.state.durable.term < term
             {
-                let vote = state.durable.vote;
-                correct.on_message(state, from, Message::Stale { term: *term }, out);
-                state.durable.vote = vote;
+                let (vote, later) = (node.state.durable.vote, Message::Stale { term });
+                node.machine.on_message(node.state, from, later, node.out);
+                node.state.durable.vote = vote;
             }
-            (Self::VotesWithoutTheTerm, Message::RequestVote { term, last }, _)
-                if own_term < *term && own_last <= *last =>
-            {
-                out.send(from, Message::Vote { term: *term });
-                return None;
-            }
-            (Self::LateVoteCounted, Message::Vote { term }, _) => *term = own_term,
-            (Self::VoteCountedTwice, Message::Vote { .. }, Role::Candidate { votes })
-                if votes.contains(from) =>
-            {
-                let others = correct.members.difference(*votes);
-                from = others.iter().next().unwrap_or(from);
-            }
-            (
-                Self::PreVotesForAnyone,
-                Message::RequestPreVote { .. },
-                Role::Follower { leader },
-            ) => *leader = None,
-            _ => {}
-        }
-        Some(Input::Message { from, message })
-    }
+        })
+        .breaks(A_LEADER_COMMITS, two_terms(3).set(no_ops));
+}
 
-    fn modify_entries(
-        self,
-        correct: &Raft,
-        state: &mut State<Raft>,
-        (from, mut message): (NodeId, Message),
-        out: &mut Outbox<Raft>,
-    ) -> Option<Input<Raft>> {
-        let Message::AppendEntries {
-            term,
-            previous,
-            entries,
-            commit,
-            ..
-        } = &mut message
-        else {
-            return Some(Input::Message { from, message });
-        };
-        let log = &mut state.durable.log;
-        match self {
-            Self::FollowingClearsVote if state.durable.term == *term => state.durable.vote = None,
-            Self::AcceptsStaleLeader => *term = state.durable.term.max(*term),
-            Self::NoConsistencyCheck if !entries.is_empty() => *previous = log.last(),
-            Self::TruncatesAlways if state.durable.term <= *term && log.contains(*previous) => {
-                log.truncate(previous.index);
-                state.volatile.commit = state.volatile.commit.min(previous.index);
+fn of_committing(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    table
+        .bug(
+            "half-commits",
+            "a leader commits what half of the members have",
+        )
+        .changes("commitment::is_stored_by_majority")
+        .after_step(|node| {
+            let last = node.state.durable.log.last().index;
+            if let Role::Leader(leader) = &node.state.volatile.role
+                && node.machine.members.len() <= 2 * (followers_with(leader, last).len() + 1)
+            {
+                commit(node, last);
             }
-            Self::TruncatesNever => {
+        })
+        .breaks(SURVIVES, one_term(2).client([Put("A")]));
+    table
+        .bug("log-forgotten", "the log is not on disk")
+        .changes("boot")
+        .before_boot(|disk| disk.log.truncate(Index(0)))
+        .breaks(MATCH_INDEX, one_term(2).crashes(1).client([Put("A")]));
+    table
+        .bug(
+            "counts-older-terms",
+            "a leader commits whatever a majority has",
+        )
+        .changes("commitment::advance_commit")
+        .after_step(|node| {
+            let (log, volatile) = (&node.state.durable.log, &node.state.volatile);
+            let Role::Leader(leader) = &volatile.role else {
+                return;
+            };
+            let has_quorum = |index: &Index| {
+                let copies = followers_with(leader, *index).union(node.machine.me.into());
+                volatile.members.membership.is_quorum(copies)
+            };
+            let uncommitted = (volatile.commit.0 + 1..=log.last().index.0).map(Index);
+            if let Some(index) = uncommitted.rev().find(has_quorum)
+                && let Some(position) = log.position(index)
+            {
+                let term = node.state.durable.term;
+                let decided = Event::Decided { term, position };
+                node.outputs.push(Output::Event(decided));
+                commit(node, index);
+            }
+        })
+        .breaks(OWN_TERM, two_terms(3).client([Put("A")]));
+    let four_terms = nodes(3).limit(terms(4));
+    table
+        .again("counts-older-terms")
+        .named(
+            "figure-8-counted",
+            "Figure 8 of the paper: an old entry is committed, but a new leader lacks it",
+        )
+        .breaks(LEADER_COMPLETENESS, four_terms.client([Put("A"), Put("B")]))
+        .with(|model| model.begins_after(DIVERGED, &FIGURE_8));
+}
+
+fn of_replicating(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    table
+        .bug(
+            "leader-overwrites-entries",
+            "a leader overwrites entries that no follower has acknowledged",
+        )
+        .changes("replication::append")
+        .on_call(|node, call| {
+            if let Call::Command { .. } = call
+                && let Role::Leader(leader) = &node.state.volatile.role
+            {
+                let matching = leader.progress.values().map(|progress| progress.matching);
+                let kept = matching.fold(node.state.volatile.commit, Index::max);
+                node.state.durable.log.truncate(kept);
+            }
+        })
+        .breaks(LEADER_APPEND_ONLY, one_term(2).client([Put("A"), Put("B")]));
+    table
+        .bug(
+            "never-steps-down",
+            "a leader that learns of a later term continues to lead in it",
+        )
+        .changes("adopt_term")
+        .after_step(|node| {
+            let before = node.before;
+            if before.durable.term < node.state.durable.term && is_leader(&before.volatile) {
+                node.state.volatile.role = before.volatile.role.clone();
+                node.outputs.push(Output::SetTimer(Timer::Heartbeat));
+                node.outputs.push(Output::CancelTimer(Timer::Election));
+            }
+        })
+        .breaks(LOG_MATCHING, two_terms(3).client([Put("A"), Put("B")]));
+    table
+        .bug(
+            "never-backs-off",
+            "a leader does not go back where logs conflict",
+        )
+        .changes("replication::on_conflict")
+        .on_message(|_, _, message| {
+            Handling::ignore_if(matches!(message, Message::Conflict { .. }))
+        })
+        .breaks(A_LEADER_COMMITS, two_terms(2).set(no_ops));
+}
+
+fn of_log_repair(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    table
+        .bug(
+            "no-consistency-check",
+            "a follower appends entries wherever its log ends",
+        )
+        .changes("replication::on_append_entries")
+        .on_message(|node, _, message| {
+            if let Message::AppendEntries {
+                previous, entries, ..
+            } = message
+                && !entries.is_empty()
+            {
+                *previous = node.state.durable.log.last();
+            }
+        })
+        .breaks(LOG_MATCHING, one_term(2).client([Put("A"), Put("B")]));
+    table
+        .bug(
+            "truncates-always",
+            "a follower drops all entries after those of a message, although none conflicts",
+        )
+        .changes("replication::on_append_entries")
+        .on_message(|node, _, message| {
+            let State { durable, volatile } = &mut *node.state;
+            if let Message::AppendEntries { term, previous, .. } = *message
+                && durable.term <= term
+                && durable.log.contains(previous)
+            {
+                durable.log.truncate(previous.index);
+                volatile.commit = volatile.commit.min(previous.index);
+            }
+        })
+        .breaks(SURVIVES, one_term(2).client([Put("A"), Put("B")]));
+    suite
+        .table(on_fair_runs)
+        .bug(
+            "conflict-never-repaired",
+            "a follower keeps the entry of a deposed leader forever, though every message arrives",
+        )
+        .changes("replication::on_append_entries")
+        .on_message(|node, _, message| {
+            if let Message::AppendEntries {
+                previous, entries, ..
+            } = message
+            {
                 let places = (previous.index.0 + 1..).map(Index);
                 for (entry, index) in entries.iter_mut().zip(places) {
-                    if let Some(present) = log.get(index) {
+                    if let Some(present) = node.state.durable.log.get(index) {
                         *entry = present.clone();
                     }
                 }
             }
-            Self::CommitsItsOwnTail => {
-                let term = *term;
-                let previous = *previous;
-                let commit = *commit;
-                correct.on_message(state, from, message, out);
-                let log = &state.durable.log;
-                if term == state.durable.term && log.contains(previous) {
-                    unchecked::commit(correct, state, commit.min(log.last().index), out);
-                }
-                return None;
-            }
-            _ => {}
-        }
-        Some(Input::Message { from, message })
-    }
+        })
+        .breaks(LOGS_CONVERGE, followers_crash());
+    suite
+        .table(model)
+        .again("conflict-never-repaired")
+        .named("truncates-never", "a follower keeps entries that conflict")
+        .breaks(
+            STATE_MACHINE_SAFETY,
+            two_terms(3).client([Put("A"), Put("B")]),
+        );
+}
 
-    /// Pretends that all other members agree as soon as half of the members do.
-    fn count_half(self, correct: &Raft, state: &mut State<Raft>, out: &mut Outbox<Raft>) {
-        let is_half = |count: usize| correct.members.len() <= 2 * count;
-        let term = state.durable.term;
-        let last = state.durable.log.last().index;
-        for other in correct.members {
-            match (&state.volatile.role, self) {
-                (Role::Candidate { votes }, Self::HalfElects) if is_half(votes.len()) => {
-                    correct.on_message(state, other, Message::Vote { term }, out);
-                }
-                (Role::Leader(leader), Self::HalfCommits) => {
-                    let copies = leader
-                        .progress
-                        .values()
-                        .filter(|progress| last <= progress.matching)
-                        .count()
-                        + 1;
-                    if is_half(copies) {
-                        unchecked::commit(correct, state, last, out);
-                    }
-                }
-                _ => {}
+fn of_accepting_entries(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    let two_puts = || two_terms(3).client([Put("A"), Put("B")]);
+    let three_puts = two_terms(3).client([Put("A"), Put("B"), Put("C")]);
+    table
+        .bug(
+            "commits-its-own-tail",
+            "a follower commits beyond the last new entry",
+        )
+        .changes("replication::on_append_entries")
+        .on_message(|node, from, message| {
+            let Message::AppendEntries {
+                term,
+                previous,
+                commit,
+                ..
+            } = *message
+            else {
+                return Handling::Pass;
+            };
+            let entries = message.clone();
+            node.machine.on_message(node.state, from, entries, node.out);
+            let log = &node.state.durable.log;
+            if term == node.state.durable.term && log.contains(previous) {
+                let until = commit.min(log.last().index);
+                unchecked::commit(node.machine, node.state, until, node.out);
             }
-        }
+            Handling::Ignore
+        })
+        .breaks(STATE_MACHINE_SAFETY, three_puts);
+    table
+        .bug(
+            "acknowledges-its-own-tail",
+            "a follower acknowledges its whole log",
+        )
+        .changes("replication::on_append_entries")
+        .after_step(|node| {
+            for output in node.outputs.iter_mut() {
+                if let Output::Send { message, .. } = output
+                    && let Message::Appended { matching, .. } = message
+                {
+                    *matching = node.state.durable.log.last().index;
+                }
+            }
+        })
+        .breaks(MATCH_INDEX, two_puts());
+    table
+        .bug(
+            "accepts-stale-leader",
+            "a follower appends entries of the leader of an earlier term",
+        )
+        .changes("replication::on_append_entries")
+        .on_message(|node, _, message| {
+            if let Message::AppendEntries { term, .. } = message {
+                *term = node.state.durable.term.max(*term);
+            }
+        })
+        .breaks(MATCH_INDEX, two_puts());
+}
+
+fn of_clients(suite: &mut Suite) {
+    let mut table = suite.table(serving);
+    let reading = |count, last| {
+        let cluster = nodes(count).limit(terms(last)).set(no_ops).set(read_index);
+        cluster.client([Put("A"), Get])
+    };
+    table
+        .bug(
+            "forgets-sessions",
+            "a command takes effect as often as it is sent",
+        )
+        .changes("store::apply_once")
+        .on_call(|_, call| {
+            if let Call::Command {
+                call_id,
+                request_id,
+                ..
+            } = call
+            {
+                request_id.serial = *call_id;
+            }
+        })
+        .breaks(LINEARIZABLE, one_term(2).client([Increment, Retry]));
+    table
+        .bug("reads-anywhere", "any member answers reads")
+        .changes("reading::on_read")
+        .on_call(|node, call| {
+            let Call::Read { call_id, ref key } = *call else {
+                return Handling::Pass;
+            };
+            let reply = Reply::Value(node.state.volatile.store.values.get(key).cloned());
+            node.out.emit(Event::Replied { call_id, reply });
+            Handling::Ignore
+        })
+        .breaks(LINEARIZABLE, reading(2, 1));
+    table
+        .bug(
+            "reads-unconfirmed",
+            "a leader answers reads without a round that confirms its leadership",
+        )
+        .changes("reading::on_read")
+        .on_call(|node, call| {
+            let Call::Read { .. } = call else {
+                return Handling::Pass;
+            };
+            node.machine.on_call(node.state, call.clone(), node.out);
+            confirm_round(node);
+            Handling::Ignore
+        })
+        .breaks(LINEARIZABLE, reading(3, 2));
+    table
+        .bug(
+            "read-reuses-round",
+            "a ReadIndex round has the id of an earlier one, whose answers confirm it (etcd, \
+             issue 20418)",
+        )
+        .changes("reading::begin_round")
+        .on_call(|node, call| {
+            if let Call::Read { .. } = call
+                && let Role::Leader(leader) = &mut node.state.volatile.role
+            {
+                leader.round = leader.round.saturating_sub(1);
+            }
+        })
+        .breaks(LINEARIZABLE, two_reads())
+        .with(after_first_commit);
+    table
+        .bug(
+            "reads-too-early",
+            "a leader answers reads before it has committed an entry of its term",
+        )
+        .changes("reading::on_read")
+        .on_call(|node, call| {
+            let Call::Read { .. } = call else {
+                return Handling::Pass;
+            };
+            node.machine.on_call(node.state, call.clone(), node.out);
+            if let Role::Leader(leader) = &mut node.state.volatile.role {
+                for read in &mut leader.reads {
+                    read.index = node.state.volatile.commit;
+                }
+            }
+            Handling::Ignore
+        })
+        .breaks(LINEARIZABLE, reading(3, 2));
+}
+
+/// Lets a leader act as if all members had answered its present round.
+fn confirm_round(node: &mut Before<'_, Raft>) {
+    let Role::Leader(leader) = &node.state.volatile.role else {
+        return;
+    };
+    let answer = Message::Appended {
+        term: node.state.durable.term,
+        matching: Index(0),
+        round: leader.round,
+    };
+    for other in node.machine.members {
+        node.machine
+            .on_message(node.state, other, answer.clone(), node.out);
     }
 }
 
-/// Commits all entries that a majority has, whatever their term.
-fn count_all_terms(correct: &Raft, state: &mut State<Raft>, out: &mut Outbox<Raft>) {
-    let Role::Leader(leader) = &state.volatile.role else {
-        return;
-    };
-    let has_quorum = |index: &Index| {
-        let mut copies: NodeSet = leader
-            .progress
-            .iter()
-            .filter(|(_, progress)| *index <= progress.matching)
-            .map(|(node, _)| *node)
-            .collect();
-        copies.insert(correct.me);
-        state.volatile.members.membership.is_quorum(copies)
-    };
-    let log = &state.durable.log;
-    let uncommitted = (state.volatile.commit.0 + 1..=log.last().index.0).map(Index);
-    let Some(index) = uncommitted.rev().find(has_quorum) else {
-        return;
-    };
-    if let Some(position) = log.position(index) {
-        let term = state.durable.term;
-        out.emit(Event::Decided { term, position });
-        unchecked::commit(correct, state, index, out);
-    }
+/// The followers that have acknowledged the entry at `index`.
+pub(super) fn followers_with(leader: &Leader, index: Index) -> NodeSet {
+    let followers = leader.progress.iter();
+    let holders = followers.filter(|(_, progress)| index <= progress.matching);
+    holders.map(|(follower, _)| *follower).collect()
+}
+
+/// Commits and applies the log up to `index`, whoever has it.
+pub(super) fn commit(node: &mut After<'_, Raft>, index: Index) {
+    let mut out = Outbox::default();
+    unchecked::commit(node.machine, node.state, index, &mut out);
+    node.outputs.extend(out.drain());
+}
+
+/// True if the output sends a message that `is_wanted`.
+pub(super) fn sends<M: Machine>(output: &Output<M>, is_wanted: fn(&M::Message) -> bool) -> bool {
+    matches!(output, Output::Send { message, .. } if is_wanted(message))
+}
+
+/// True for the message by which a leader asks the transferee to campaign.
+pub(super) fn is_timeout_now(message: &Message) -> bool {
+    matches!(message, Message::TimeoutNow { .. })
 }

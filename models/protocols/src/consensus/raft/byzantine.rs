@@ -1,15 +1,14 @@
 //! Raft assumes that members fail only by stopping (paper, §2). This model shows what happens
 //! without that assumption.
 
-use quorate_checker::check::Check;
 use quorate_checker::model::Byzantine;
-use quorate_checker::state::Envelope;
-use quorate_checker::variant::Variant;
-use quorate_machine::NodeId;
+use quorate_papers_models::raft_paper::properties::ELECTION_SAFETY;
 use quorate_protocols::consensus::raft::Message;
 
-use super::properties::ELECTION_SAFETY;
-use super::{Member, Model, ONE_TERM, model};
+use super::Member;
+use super::bounds::one_term;
+use super::model::model;
+use crate::common::prelude::*;
 
 /// A Byzantine member that grants its vote to every candidate that asks.
 struct VotesForAll;
@@ -30,12 +29,17 @@ impl Byzantine<Member> for VotesForAll {
     }
 }
 
-pub(super) fn bugs() -> Vec<Check> {
-    vec![Check::violates(ELECTION_SAFETY, || {
-        let model: Model = model("byzantine-voter", ONE_TERM, &[], &Variant::correct);
-        model
-            .byzantine(NodeId(2).into(), VotesForAll)
-            .outside_specification("a voter lies")
-            .describe("one of three members is Byzantine, and votes for every candidate")
-    })]
+pub(super) fn add(suite: &mut Suite) {
+    suite
+        .table(model)
+        .bug(
+            "byzantine-voter",
+            "one of three members is Byzantine, and votes for every candidate",
+        )
+        .breaks(ELECTION_SAFETY, one_term(3))
+        .with(|model| {
+            model
+                .byzantine(NodeId(2).into(), VotesForAll)
+                .outside_specification("a voter lies")
+        });
 }

@@ -5,35 +5,19 @@
 //! these two nodes do not fire, because they receive each other's messages in time. Node 2 may be
 //! partitioned, crash, restart or be removed, and its election timer may fire at any time.
 
-use quorate_checker::check::Check;
-use quorate_checker::model::kind;
-use quorate_checker::prefix::{N0, N1, PrefixStep, deliver, fire, pattern};
-use quorate_checker::scope::of_nodes;
-use quorate_checker::state::NodeState;
-use quorate_checker::variant::{Make, Variant};
-use quorate_machine::{NodeId, NodeSet};
-use quorate_protocols::consensus::raft::{
-    Elections, MemberChange, MemberChanges, Message, Raft, Role, Timer,
-};
+use quorate_checker::prefix::{N0, N1, N2, PrefixStep, deliver, fire, pattern};
+use quorate_protocols::consensus::raft::MemberChange::Remove;
+use quorate_protocols::consensus::raft::{Elections, Message, Role, Timer};
 
-use super::bugs::Bug;
-use super::members::changing;
+use super::bounds::{Candidates, RaftBounds, no_ops, pre_votes, terms};
+use super::clients::Op::Change;
+use super::members::{changing, one_by_one};
+use super::model::{drop_obsolete, settings, with_one_leader};
 use super::properties::{NOT_DEPOSED, is_leader};
-use super::{
-    Candidates, Cluster, INDIRECTLY, Member, Model, NO_OPS, OVERWRITTEN, TWO_LEADERS, drop_obsolete,
-};
-use crate::common::prelude::with;
+use super::{Member, Model};
+use crate::common::prelude::*;
 
 const CAMPAIGNS: &str = "the isolated member requests votes";
-
-const HEALTHY: Cluster = Cluster {
-    terms: 3,
-    crashes: 1,
-    elections: Elections::PreVote,
-    changes: MemberChanges::OneByOne,
-    candidates: Candidates::FirstAndLast,
-    ..NO_OPS
-};
 
 /// The steps with which a model begins: node 1 elects node 0, and receives its first entry.
 const ELECTION: [PrefixStep<Message, Timer>; 6] = [
@@ -49,15 +33,14 @@ const ELECTION: [PrefixStep<Message, Timer>; 6] = [
 const DIRECT_ELECTION: [PrefixStep<Message, Timer>; 4] =
     [ELECTION[0], ELECTION[3], ELECTION[4], ELECTION[5]];
 
-fn healthy(name: &str, cluster: Cluster, changes: &[MemberChange], make: Make<'_, Raft>) -> Model {
-    let election = match cluster.elections {
+fn healthy(bounds: &RaftBounds) -> Model {
+    let model = changing(bounds);
+    let election = match settings(&model).elections {
         Elections::PreVote => &ELECTION[..],
         Elections::Direct => &DIRECT_ELECTION,
     };
-    changing(name, cluster, &[changes], make)
-        .contacts(NodeSet::first(1))
-        .without_crashes()
-        .crashes(NodeSet::from_iter([NodeId(2)]), cluster.crashes)
+    with_one_leader(model)
+        .contacts(N0.into())
         .begins_after("n1 elects n0, and receives its first entry", election)
         .always(of_nodes(NOT_DEPOSED), is_led_by_first)
         // The run that checks liveness may keep node 0 or node 1 down, and the leader is not
@@ -70,51 +53,66 @@ fn healthy(name: &str, cluster: Cluster, changes: &[MemberChange], make: Make<'_
                 Role::Follower { .. } | Role::Leader(_) => false,
             })
         })
-        .except(TWO_LEADERS)
-        .except(OVERWRITTEN)
-        .except(INDIRECTLY)
 }
 
-/// True if node 0 leads and node 1 is in its term.
-fn is_led_by_first(nodes: &[&NodeState<Member>]) -> bool {
+/// Node 0 leads, and node 1 is in its term.
+fn is_led_by_first(nodes: &[&NodeState<Member>]) -> Result<(), Evidence> {
     let [Some(leader), Some(follower)] = [0, 1].map(|place| nodes.get(place)?.up()) else {
-        return false;
+        return Err("The leader n0 or its follower n1 is down."
+            .to_owned()
+            .into());
     };
-    is_leader(&leader.volatile) && leader.durable.term == follower.durable.term
+    let (term, later) = (leader.durable.term, follower.durable.term);
+    require!(
+        is_leader(&leader.volatile),
+        "n0 has stepped down and is in {term:?}, although n1 still heard from it."
+    )?;
+    require!(
+        term == later,
+        "n0 leads {term:?}, but its follower n1 has moved on to {later:?}."
+    )
 }
 
-pub(super) fn models() -> Vec<Check> {
-    vec![Check::holds(|| {
-        let changes = [MemberChange::Remove(NodeId(2))];
-        let model = healthy("removed-member", HEALTHY, &changes, &Variant::correct);
-        drop_obsolete(model, HEALTHY)
-            // The election is over.
-            .never(kind!(deliver Message::PreVote))
-            .never(kind!(deliver Message::Vote))
-            .describe(
-                "three members; one leads, one follows, the third is out of reach, crashes once, \
-                 and may be removed without learning that",
-            )
-    })]
-}
-
-pub(super) fn bugs() -> Vec<Check> {
-    vec![
-        Check::violates(NOT_DEPOSED, || {
-            let cluster = Cluster {
-                elections: Elections::Direct,
-                ..HEALTHY
-            };
-            healthy("no-pre-vote", cluster, &[], &Variant::correct)
-                .compared_with(healthy("", HEALTHY, &[], &Variant::correct))
-                .describe(
-                    "a member starts a term as soon as its election timer fires, as in the paper",
-                )
-        }),
-        Check::violates(NOT_DEPOSED, || {
-            let make = with(Bug::PreVotesForAnyone);
-            healthy("pre-votes-for-anyone", HEALTHY, &[], &make)
-                .describe("a member that follows a leader would vote for another all the same")
-        }),
-    ]
+pub(super) fn add(suite: &mut Suite) {
+    let mut table = suite.table(healthy);
+    let cluster = || {
+        nodes(3)
+            .crashes_of(N2, 1)
+            .limit(terms(3))
+            .limit(|limits| limits.candidates = Candidates::FirstAndLast)
+            .set(no_ops)
+            .set(pre_votes)
+            .set(one_by_one)
+    };
+    table
+        .holds("removed-member", cluster().client([Change(Remove(N2))]))
+        .about("n0 leads, n1 follows, and n2 may not learn of its removal")
+        .with(|model| {
+            drop_obsolete(model)
+                // The election is over.
+                .never(kind!(deliver Message::PreVote))
+                .never(kind!(deliver Message::Vote))
+        });
+    table
+        .bug(
+            "no-pre-vote",
+            "a member starts a term as soon as its election timer fires, as in the paper",
+        )
+        .changes("election::on_election_timeout")
+        .set(|raft| raft.elections = Elections::Direct)
+        .breaks(NOT_DEPOSED, cluster());
+    table
+        .bug(
+            "pre-votes-for-anyone",
+            "a member that follows a leader would vote for another all the same",
+        )
+        .changes("pre_vote::on_request_pre_vote")
+        .on_message(|node, _, message| {
+            if let Message::RequestPreVote { .. } = message
+                && let Role::Follower { leader } = &mut node.state.volatile.role
+            {
+                *leader = None;
+            }
+        })
+        .breaks(NOT_DEPOSED, cluster());
 }

@@ -1,30 +1,23 @@
 //! The history variables of Raft: what the checker remembers of a run, computed from the events
 //! that nodes emit. They are needed because Figure 3 of the paper states properties of a whole run,
-//! not of one state.
+//! not of one state. The shared history of calls does not suffice: it has neither the leaders of
+//! terms nor the committed entries, and takes a retry for a second operation.
 
 use std::fmt;
 
 use quorate_checker::ghost::Ghost;
 use quorate_checker::histories::OperationId;
-use quorate_checker::property::Property;
-use quorate_checker::property::Violations;
+use quorate_checker::property::{Property, Violations};
+use quorate_checker::require;
 use quorate_checker::symmetry::Permutation;
 use quorate_machine::{CallId, Machine, NodeId};
+use quorate_papers_models::raft_paper::properties::{ELECTION_SAFETY, STATE_MACHINE_SAFETY};
 use quorate_protocols::consensus::raft::{
     Call, Command, Entry, Event, Index, Membership, Operation, Outcome, Position, Store, Term,
 };
 
 use crate::common::kv;
 
-pub(super) const ELECTION_SAFETY: Property = Property {
-    name: "Election Safety",
-    meaning: "At most one leader is elected in a term.",
-    // `History` remembers the leader of each term, and checks this at every `Event::Elected`.
-};
-pub(super) const STATE_MACHINE_SAFETY: Property = Property {
-    name: "State Machine Safety",
-    meaning: "No two nodes apply different entries at one index.",
-};
 pub(super) const OWN_TERM: Property = Property {
     name: "only entries of its own term are counted",
     meaning: "A leader decides to commit only by counting the copies of an entry of its own \
@@ -78,12 +71,17 @@ impl History {
         })
     }
 
-    fn commit(&mut self, term: Term, index: Index, entry: &Entry) {
+    fn commit(&mut self, node: NodeId, term: Term, index: Index, entry: &Entry) {
         let place = usize::try_from(index.0).unwrap_or(usize::MAX) - 1;
         match self.committed.get_mut(place) {
             Some((known, since)) => {
                 *since = term.min(*since);
-                self.violated.note(known != entry, STATE_MACHINE_SAFETY);
+                let is_same = require!(
+                    known == entry,
+                    "{node} applies {entry:?} at index {index:?}, where {known:?} was applied \
+                     before."
+                );
+                self.violated.check(STATE_MACHINE_SAFETY, is_same);
             }
             None => self.committed.push((entry.clone(), term)),
         }
@@ -145,8 +143,14 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
     fn on_event(&mut self, node: NodeId, event: &Event) {
         match event {
             Event::Elected { term, last } => {
-                let is_second = self.leaders.iter().any(|leader| leader.term == *term);
-                self.violated.note(is_second, ELECTION_SAFETY);
+                for earlier in &self.leaders {
+                    let is_first = require!(
+                        earlier.term != *term,
+                        "{node} is elected for {term:?}, for which {} was elected before.",
+                        earlier.node
+                    );
+                    self.violated.check(ELECTION_SAFETY, is_first);
+                }
                 self.leaders.push(TermLeader {
                     term: *term,
                     node,
@@ -163,9 +167,13 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
                 }
             }
             Event::Decided { term, position } => {
-                self.violated.note(position.term != *term, OWN_TERM);
+                let is_own = require!(
+                    position.term == *term,
+                    "{node} leads {term:?}, and commits {position:?} by counting its copies."
+                );
+                self.violated.check(OWN_TERM, is_own);
             }
-            Event::Committed { term, index, entry } => self.commit(*term, *index, entry),
+            Event::Committed { term, index, entry } => self.commit(node, *term, *index, entry),
             Event::Installed { .. } => self.has_installed = true,
             Event::Transferred { outcome, .. } => {
                 self.has_transferred |= *outcome == Outcome::Yielded;

@@ -10,34 +10,28 @@
 //! acknowledgement of one other member. From then on node 0 may begin heartbeat rounds, and other
 //! nodes campaign for the second and last term.
 
-use std::ops::Range;
-use std::time::Duration;
-
 use quorate_checker::bounds::Bound;
-use quorate_checker::check::Check;
 use quorate_checker::clocks::{Count, Timed, TimedEvent, TimedTimer, Timing};
-use quorate_checker::ghost::Ghost;
-use quorate_checker::model::{ClusterModel, kind};
 use quorate_checker::prefix::{N0, N1, N2, PrefixStep, deliver, fire, pattern};
-use quorate_checker::scope::observed;
-use quorate_checker::variant::{Make, Variant};
-use quorate_machine::{Machine, NodeId, NodeSet, State};
 use quorate_protocols::consensus::raft::{
-    Call, ELECTION_MIN_MS, Elections, Message, Raft, Reads, Role, Timer,
+    ELECTION_MIN_MS, Elections, FirstEntry, Message, Raft, Reads, Role, Timer,
 };
 
+use super::Member;
 use super::abstraction::{Voters, refinement};
+use super::bounds::{Terms, plain};
+use super::clients::{Op, is_new_reply, operators_from};
 use super::fault_effects::restarting_under_a_lease;
-use super::properties::{ELECTION_SAFETY, LEASE_EXCLUSIVE, LINEARIZABLE, a_leader_committed};
+use super::model::recovering;
+use super::properties::{
+    LEASE_EXCLUSIVE, a_leader_committed, is_unviolated, linearizable, with_election_safety,
+};
 use super::state_view::of_timed_member;
-use super::{Cluster, Member, NO_OPS, Terms, calls, is_new_reply, recovering};
-use crate::common::prelude::with;
+use crate::common::prelude::*;
 
 mod bugs;
 mod history;
 
-use super::script::Op::{Get, Put};
-use bugs::Bug;
 pub(super) use history::LeaseHistory;
 
 /// The shortest election timeout, in ticks.
@@ -50,8 +44,10 @@ pub(super) const TICK_MS: u32 = ELECTION_MIN_MS / 3;
 const SUCCESSOR: &str = "another leads after a lease";
 const READ_BY_LEASE: &str = "a read is answered by a lease";
 
-const LEADER: NodeId = NodeId(0);
+const LEADER: NodeId = N0;
+const LAST_TERM: u64 = 2;
 
+type LeaseBounds = Bounds<Raft, Op, Limits>;
 type Model = ClusterModel<Timed<Member, Timeouts>, LeaseHistory>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -105,89 +101,50 @@ impl<M: HasTimers> Timing<M> for Timeouts {
 }
 
 /// The nodes that campaign for the second term.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Rival {
     /// Only node 1 campaigns, although its acknowledgements promise the leader not to support an
     /// election for a while. Node 2 has made no such promise, because it receives nothing from the
     /// leader.
+    #[default]
     Follower,
     /// Nodes 1 and 2 campaign, and may vote for each other.
     Another,
 }
 
-/// The bounds of a model.
-#[derive(Clone, Copy, Debug)]
-struct Bounds {
+#[derive(Clone, Copy, Debug, Default)]
+struct Limits {
     rival: Rival,
     /// The number of heartbeat rounds that the leader may begin. Each round can renew the lease.
     rounds: u64,
-    /// The number of times that node 1 may crash.
-    crashes: u32,
-    /// True if one client puts at node 1, and another client reads at the leader.
-    has_clients: bool,
-    transferee: Option<NodeId>,
-    /// The ticks that the leader's clock may lose in an election timeout.
-    drift: u64,
+    /// The ticks that the leader's clock may lose in an election timeout, beyond [`DRIFT`].
+    excess_drift: u64,
 }
 
-const ONE_ROUND: Bounds = Bounds {
-    rival: Rival::Follower,
-    rounds: 1,
-    crashes: 0,
-    has_clients: false,
-    transferee: None,
-    drift: DRIFT,
-};
-
-const TWO_ROUNDS: Bounds = Bounds {
-    rounds: 2,
-    ..ONE_ROUND
-};
-
-const RIVAL: Bounds = Bounds {
-    rival: Rival::Another,
-    ..ONE_ROUND
-};
-
-const CRASH: Bounds = Bounds {
-    crashes: 1,
-    ..RIVAL
-};
-
-const TRANSFER: Bounds = Bounds {
-    transferee: Some(NodeId(1)),
-    ..ONE_ROUND
-};
-
-const CLIENTS: Bounds = Bounds {
-    has_clients: true,
-    ..ONE_ROUND
-};
-
-/// Applies the model's `Bounds` to one node: limits its heartbeats, and loses some messages to it.
+/// Applies the [`Limits`] to one node: limits its heartbeats, and loses some messages to it.
 #[derive(Debug)]
 struct NodeBounds {
     me: NodeId,
-    bounds: Bounds,
+    limits: Limits,
 }
 
 impl Bound<Raft> for NodeBounds {
     fn describe(&self) -> String {
-        let exception = match self.bounds.rival {
+        let exception = match self.limits.rival {
             Rival::Follower => "",
             Rival::Another => " except the first entry",
         };
         format!(
             "heartbeats end with round {} of term 1, and n0 and n2 get no message from each \
              other{exception}",
-            self.bounds.rounds
+            self.limits.rounds
         )
     }
 
     fn is_beyond(&self, state: &State<Raft>, timer: &Timer) -> bool {
         let is_over = match &state.volatile.role {
             Role::Leader(leader) => {
-                self.bounds.rounds <= leader.round || LEASED.terms <= state.durable.term.0
+                self.limits.rounds <= leader.round || LAST_TERM <= state.durable.term.0
             }
             Role::Follower { .. } | Role::PreCandidate { .. } | Role::Candidate { .. } => false,
         };
@@ -198,16 +155,10 @@ impl Bound<Raft> for NodeBounds {
     /// if node 2 campaigns.
     fn is_lost(&self, from: NodeId, message: &Message) -> bool {
         let is_first_entry = matches!(message, Message::AppendEntries { round: 0, .. });
-        let is_needed = self.bounds.rival == Rival::Another && is_first_entry;
+        let is_needed = self.limits.rival == Rival::Another && is_first_entry;
         self.me != NodeId(1) && from != NodeId(1) && !is_needed
     }
 }
-
-const LEASED: Cluster = Cluster {
-    elections: Elections::PreVote,
-    reads: Reads::Lease { drift_ms: TICK_MS },
-    ..NO_OPS
-};
 
 /// The steps with which each model begins: node 0 is elected, and commits its first entry. Node 2
 /// has been up for longer than a lease lasts, so no promise keeps it from voting.
@@ -258,26 +209,33 @@ where
             "the leader's clock loses no more than the permitted drift during a follower's timeout",
             |ghost| !ghost.has_drifted,
         )
-        .always(observed(LEASE_EXCLUSIVE), |seen| {
-            !seen.ghost.has_violated(LEASE_EXCLUSIVE)
-        })
+        .always(observed(LEASE_EXCLUSIVE), is_unviolated(LEASE_EXCLUSIVE))
 }
 
-fn leased(name: &str, bounds: Bounds, make: Make<'_, Raft>) -> Model {
+fn model(bounds: &LeaseBounds) -> Model {
+    let limits = bounds.limits;
     let member = |me: NodeId| {
-        let is_rival = me == NodeId(1) || (me == NodeId(2) && bounds.rival == Rival::Another);
-        let last = if is_rival { LEASED.terms } else { 1 };
+        let raft = Raft {
+            elections: Elections::PreVote,
+            first_entry: FirstEntry::NoOp,
+            reads: Reads::Lease { drift_ms: TICK_MS },
+            ..plain(me, bounds.all())
+        };
+        let is_rival = me == N1 || (me == N2 && limits.rival == Rival::Another);
+        let last = if is_rival { LAST_TERM } else { 1 };
         Timed {
-            machine: make(LEASED.raft(me))
+            machine: bounds
+                .variant(raft)
                 .within(Terms(1..=last))
-                .within(NodeBounds { me, bounds }),
+                .within(NodeBounds { me, limits }),
             timing: Timeouts {
                 campaigns: me == LEADER || is_rival,
             },
         }
     };
-    let (more, words): (&[_], _) = match bounds.rival {
-        Rival::Follower if bounds.has_clients => (&FIRST_LEASE, ", and n0 obtains a lease"),
+    let has_read = bounds.requests().any(|op| *op == Op::Get);
+    let (more, words): (&[_], _) = match limits.rival {
+        Rival::Follower if has_read => (&FIRST_LEASE, ", and n0 obtains a lease"),
         Rival::Follower => (&[], ""),
         Rival::Another => (
             &ENTRY_OF_ANOTHER,
@@ -285,29 +243,17 @@ fn leased(name: &str, bounds: Bounds, make: Make<'_, Raft>) -> Model {
         ),
     };
     let words = format!("n1 elects n0, and the two commit its first entry{words}");
-    let members = LEASED.nodes().iter().map(member);
-    let follower = NodeSet::from_iter([NodeId(1)]);
-    let mut model = ClusterModel::new(name, members.collect(), LeaseHistory::new(bounds.drift))
+    let history = LeaseHistory::new(DRIFT + limits.excess_drift);
+    let mut model = bounds
+        .model(history, member, operators_from(1000))
         .state_view(|node| of_timed_member(node.durable, node.volatile))
         .refines(refinement::<Raft>(Voters::Fixed))
-        .crashes(follower, bounds.crashes)
-        .begins_after(&words, &[&PREFIX[..], more].concat())
-        .always(observed(ELECTION_SAFETY), |seen| {
-            !seen.ghost.has_violated(ELECTION_SAFETY)
-        });
-    model = with_leases(model).sometimes(observed(SUCCESSOR), |seen| seen.ghost.has_successor);
-    if bounds.has_clients {
-        model = model
-            .client_at(follower, calls(0, &[Put("A")]))
-            .client_at(NodeSet::from_iter([LEADER]), calls(1, &[Get]))
-            .always(observed(LINEARIZABLE), |seen| {
-                seen.ghost.clients.calls.is_linearizable()
-            })
+        .begins_after(&words, &[&PREFIX[..], more].concat());
+    model = with_leases(with_election_safety(model))
+        .sometimes(observed(SUCCESSOR), |seen| seen.ghost.has_successor);
+    if has_read {
+        model = linearizable(model, |history| &history.clients)
             .sometimes(observed(READ_BY_LEASE), |seen| seen.ghost.has_read);
-    }
-    if let Some(to) = bounds.transferee {
-        let transfer = Call::Transfer { call_id: 1000, to };
-        model = model.client_at(NodeSet::from_iter([LEADER]), [transfer]);
     }
     recovering(
         model,
@@ -317,72 +263,43 @@ fn leased(name: &str, bounds: Bounds, make: Make<'_, Raft>) -> Model {
     )
 }
 
-pub(super) fn models() -> Vec<Check> {
-    vec![
-        Check::holds_by_subsumption(|| {
-            leased("leases", TWO_ROUNDS, &Variant::correct).describe(
-                "three members with clocks; a leader renews its lease, and its follower campaigns",
-            )
-        }),
-        Check::holds_by_subsumption(|| {
-            restarting_under_a_lease(leased("leases-crash", CRASH, &Variant::correct)).describe(
-                "the same with one round; both followers campaign, and the one on which the lease \
-                     rests crashes",
-            )
-        }),
-        Check::holds_by_subsumption(|| {
-            leased("leases-transfer", TRANSFER, &Variant::correct).describe(
-                "three members with clocks; a leader has a lease, and transfers its leadership",
-            )
-        }),
-        Check::holds_by_subsumption(|| {
-            leased("leases-read", CLIENTS, &Variant::correct)
-                .describe(
-                    "three members with clocks; a leader with a lease reads a key that another \
-                     client puts",
-                )
-                // The leader has already begun its round.
-                .never(kind!(fire Timer::Heartbeat))
-        }),
-    ]
+fn rounds(count: u64) -> LeaseBounds {
+    nodes(3).limit(|limits: &mut Limits| limits.rounds = count)
 }
 
-pub(super) fn bugs() -> Vec<Check> {
-    vec![
-        Check::violates(LEASE_EXCLUSIVE, || {
-            leased("lease-without-promises", RIVAL, &with(Bug::PromisesNothing))
-                .describe("a member that follows a leader votes for another all the same")
-        }),
-        Check::violates(LEASE_EXCLUSIVE, || {
-            leased("lease-from-answer", ONE_ROUND, &with(Bug::CountsFromAnswer))
-                .describe("a lease begins with the answer to its round, not with the round")
-        }),
-        Check::violates(LEASE_EXCLUSIVE, || {
-            leased("promise-forgotten", CRASH, &with(Bug::PromiseForgotten))
-                .describe("a member that restarts votes at once, whatever it promised before")
-        }),
-        Check::violates(LEASE_EXCLUSIVE, || {
-            leased(
-                "lease-kept-during-transfer",
-                TRANSFER,
-                &with(Bug::KeepsLease),
-            )
-            .describe("a leader keeps its lease after it has asked the transferee to campaign")
-        }),
-        Check::violates(LEASE_EXCLUSIVE, || {
-            leased("lease-after-transfer", TRANSFER, &with(Bug::LeasesAgain)).describe(
-                "a leader obtains leases after a transfer timed out, and the transferee campaigns \
-                 late",
-            )
-        }),
-        Check::violates(LINEARIZABLE, || {
-            let bounds = Bounds {
-                drift: DRIFT + 1,
-                ..CLIENTS
-            };
-            leased("lease-drift-past-the-bound", bounds, &Variant::correct)
-                .compared_with(leased("", CLIENTS, &Variant::correct))
-                .describe("the leader's clock loses more than the permitted drift")
-        }),
-    ]
+fn two_rivals() -> LeaseBounds {
+    rounds(1).limit(|limits| limits.rival = Rival::Another)
+}
+
+fn transferring() -> LeaseBounds {
+    rounds(1).client_at(LEADER, [Op::Transfer(N1)])
+}
+
+fn reading() -> LeaseBounds {
+    rounds(1)
+        .client_at(N1, [Op::Put("A")])
+        .client_at(LEADER, [Op::Get])
+}
+
+pub(super) fn add(suite: &mut Suite) {
+    let mut table = suite.table(model).about("leases, with clocks that drift");
+    table
+        .holds("leases", rounds(2))
+        .about("the leader renews its lease, and its follower campaigns")
+        .by_subsumption();
+    table
+        .holds("leases-crash", two_rivals().crashes_of(N1, 1))
+        .about("both followers campaign, and the lease rests on the one that crashes")
+        .with(restarting_under_a_lease)
+        .by_subsumption();
+    table
+        .holds("leases-transfer", transferring())
+        .by_subsumption();
+    table
+        .holds("leases-read", reading())
+        .about("the read goes to the holder of the lease")
+        // The leader has already begun its round.
+        .with(|model| model.never(kind!(fire Timer::Heartbeat)))
+        .by_subsumption();
+    bugs::add(suite);
 }

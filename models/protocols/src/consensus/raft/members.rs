@@ -1,122 +1,57 @@
 //! Membership changes (§6; thesis chapter 4).
 
-use quorate_checker::check::{Check, SoundnessCheck};
-use quorate_checker::ghost::Ghost;
-use quorate_checker::model::{TransitionKind, kind};
-use quorate_checker::prefix::{N0, N1, client_calls, crash, restart};
-use quorate_checker::scope::{observed, of_nodes};
-use quorate_checker::variant::{Make, Mutation, Variant};
-use quorate_machine::{Input, NodeId, NodeSet, Outbox, Output, State};
+use quorate_checker::prefix::{N0, N1, N2, N3, client_calls, crash, restart};
+use quorate_protocols::consensus::raft::MemberChange::{AddLearner, Promote, Remove, Replace};
 use quorate_protocols::consensus::raft::{
-    Call, Command, Durable, Elections, Entry, Event, FirstEntry, Leadership, MemberChange,
-    MemberChanges, Membership, Message, Raft, Reads, Reply, Role, Timer, Volatile, unchecked,
+    Call, Command, Entry, Event, MemberChange, MemberChanges, Membership, Message, Raft, Reply,
+    Role, Timer, unchecked,
 };
 
-use super::bugs::change_progress;
+use super::bounds::{
+    RaftBounds, in_turn, no_ops, one_spare, plain, pre_votes, quorum_checks, read_index, terms,
+    two_terms,
+};
+use super::bugs::{commit, followers_with, sends};
+use super::clients::Op::{Change, Get, Put};
 use super::fault_effects::restarting_after_a_change;
-use super::history::{ClientHistory, History, OPERATOR, call_id};
-use super::properties::{
-    self, A_LEADER_COMMITS, LINEARIZABLE, SECOND_MAJORITY, SURVIVES, is_leader,
+use super::history::ClientHistory;
+use super::model::{
+    OVERWRITTEN, TIMER_FIRINGS_MAX, TWO_LEADERS, drop_obsolete, model, serving, with_one_leader,
 };
-use super::script::Op::{Get, Put};
-use super::{
-    Candidates, Cluster, FIRST_COMMIT, INDIRECTLY, Member, Model, NO_OPS, OVERWRITTEN,
-    TIMER_FIRINGS_MAX, TWO_LEADERS, calls, drop_obsolete, model, serving,
-};
-use crate::common::prelude::with;
+use super::prefixes::FIRST_COMMIT;
+use super::properties::{self, A_LEADER_COMMITS, HasHistory, SECOND_MAJORITY, SURVIVES, is_leader};
+use super::{Member, Model};
+use crate::common::prelude::*;
+use crate::common::properties::LINEARIZABLE;
 
 pub(super) const CHANGED: &str = "the members change";
 const COMPLETED: &str = "a change by joint consensus is over";
 
-/// Two members and a spare, which is a node that may become a member.
-const SPARE: Cluster = Cluster {
-    members: 2,
-    spares: 1,
-    changes: MemberChanges::OneByOne,
-    ..NO_OPS
-};
-
-const JOINT: Cluster = Cluster {
-    changes: MemberChanges::Joint,
-    ..SPARE
-};
-
-/// Three members, of which two are removed.
-const SHRINKING: Cluster = Cluster {
-    members: 3,
-    spares: 0,
-    terms: 1,
-    crashes: 1,
-    candidates: Candidates::InTurn,
-    ..SPARE
-};
-
-const SHRINK: [MemberChange; 2] = [
-    MemberChange::Remove(NodeId(2)),
-    MemberChange::Remove(NodeId(1)),
-];
-
-/// An even number of members, and two leaders that each remove a different member. These are the
-/// conditions of the bug in single-server changes that was reported in 2015.
-const APART: Cluster = Cluster {
-    members: 4,
-    spares: 0,
-    candidates: Candidates::InTurn,
-    ..SPARE
-};
-
-const CHANGES_APART: [&[MemberChange]; 2] = [
-    &[MemberChange::Remove(NodeId(3))],
-    &[MemberChange::Remove(NodeId(0))],
-];
-
-const ADD: [MemberChange; 1] = [MemberChange::AddLearner(NodeId(2))];
-
-fn replace() -> [MemberChange; 1] {
-    [MemberChange::Replace(NodeSet::from_iter([
-        NodeId(1),
-        NodeId(2),
-    ]))]
+pub(super) fn one_by_one(raft: &mut Raft) {
+    raft.changes = MemberChanges::OneByOne;
 }
 
-/// A model with one client for each list of membership changes in `clients`.
-pub(super) fn changing(
-    name: &str,
-    cluster: Cluster,
-    clients: &[&[MemberChange]],
-    make: Make<'_, Raft>,
-) -> Model {
-    let without_clients = model::<History>(name, cluster, &[], make);
-    let model = (1..)
-        .zip(clients)
-        .fold(without_clients, |model, (client, changes)| {
-            let calls = (100 * client..).zip(*changes);
-            model.client(calls.map(|(call_id, change)| Call::Members {
-                call_id,
-                change: *change,
-            }))
-        });
-    with_properties(model, cluster)
+fn jointly(raft: &mut Raft) {
+    raft.changes = MemberChanges::Joint;
 }
 
-/// Adds the properties of a model whose members change.
-fn with_properties<G: Ghost<Member> + AsRef<History>>(
-    model: Model<G>,
-    cluster: Cluster,
-) -> Model<G> {
+/// A model whose members change.
+pub(super) fn changing(bounds: &RaftBounds) -> Model {
+    with_properties(model(bounds))
+}
+
+fn reading(bounds: &RaftBounds) -> Model<ClientHistory> {
+    drop_obsolete(with_properties(serving(bounds)))
+}
+
+fn with_properties<G: HasHistory<Member>>(model: Model<G>) -> Model<G> {
+    let all = NodeSet::first(model.len());
     model
         .recovers_with(
             A_LEADER_COMMITS,
             TIMER_FIRINGS_MAX,
-            |snapshot| {
-                properties::a_leader_committed(snapshot) || properties::lacks_quorum(snapshot)
-            },
-            |suffix| {
-                suffix
-                    .without_history()
-                    .without_messages()
-                    .despite(1, cluster.nodes())
-            },
+            |state| properties::a_leader_committed(state) || properties::lacks_quorum(state),
+            |suffix| suffix.without_history().without_messages().despite(1, all),
         )
         .always(of_nodes(SECOND_MAJORITY), properties::no_second_majority)
         .sometimes(observed(CHANGED), |seen| {
@@ -124,525 +59,389 @@ fn with_properties<G: Ghost<Member> + AsRef<History>>(
         })
 }
 
-fn correct(name: &str, cluster: Cluster, clients: &[&[MemberChange]]) -> Model {
-    drop_obsolete(changing(name, cluster, clients, &Variant::correct), cluster)
+/// Two members and a spare.
+fn with_spare(last_term: u64) -> RaftBounds {
+    nodes(3)
+        .limit(terms(last_term))
+        .set(one_spare)
+        .set(no_ops)
+        .set(one_by_one)
 }
 
-/// Two members, one of which may crash. As in `quorate serve`, they use pre-votes and quorum
-/// checks.
-const DEPLOYED: Cluster = Cluster {
-    spares: 0,
-    crashes: 1,
-    elections: Elections::PreVote,
-    leadership: Leadership::CheckQuorum,
-    ..SPARE
-};
+/// Members of which only n0 may lead the first term, and only n1 the second.
+fn taking_turns(count: usize, last_term: u64) -> RaftBounds {
+    nodes(count)
+        .limit(terms(last_term))
+        .limit(in_turn)
+        .set(no_ops)
+        .set(one_by_one)
+}
 
-const REMOVE_FIRST: [MemberChange; 1] = [MemberChange::Remove(NodeId(0))];
+/// Three members, of which two are removed.
+fn shrinking() -> RaftBounds {
+    taking_turns(3, 1).client([Remove(N2), Remove(N1)].map(Change))
+}
 
-/// Four members, of which the first leads and may crash.
-fn leader_of_four(name: &str, make: Make<'_, Raft>) -> Model {
-    let cluster = Cluster {
-        terms: 1,
-        crashes: 1,
-        ..APART
-    };
-    drop_obsolete(changing(name, cluster, &[&REMOVE_FIRST], make), cluster)
-        .without_crashes()
-        .crashes(NodeSet::first(1), 1)
+/// The first of three members replaces the voters by itself alone.
+fn shrinking_jointly(last_term: u64) -> RaftBounds {
+    let cluster = taking_turns(3, last_term).set(jointly);
+    cluster.client([Change(Replace(N0.into()))])
+}
+
+/// A command may commit while the joint membership after it has not.
+fn joint_under_load() -> RaftBounds {
+    shrinking_jointly(2).client([Put("A")])
+}
+
+/// An even number of members, and two leaders that each remove a different member. These are the
+/// conditions of the bug in single-server changes that was reported in 2015.
+fn apart() -> RaftBounds {
+    let cluster = two_terms(4).limit(in_turn).set(one_by_one);
+    cluster
+        .client([Change(Remove(N3))])
+        .client([Change(Remove(N0))])
+}
+
+/// As in `quorate serve`, the members use pre-votes and quorum checks.
+fn leader_of_two() -> RaftBounds {
+    let cluster = two_terms(2)
+        .set(no_ops)
+        .set(one_by_one)
+        .set(pre_votes)
+        .set(quorum_checks);
+    cluster.crashes(1).client([Change(Remove(N0))])
+}
+
+fn leader_of_four() -> RaftBounds {
+    taking_turns(4, 1)
+        .crashes_of(N0, 1)
+        .client([Change(Remove(N0))])
 }
 
 /// The first of two members removes itself while it leads. The second may then elect itself, and
 /// take a write of which the first never hears.
-fn reading_at_removed_leader(name: &str, make: Make<'_, Raft>) -> Model<ClientHistory> {
-    let cluster = Cluster {
-        spares: 0,
-        candidates: Candidates::InTurn,
-        reads: Reads::ReadIndex,
-        ..SPARE
-    };
-    let removal = Call::Members {
-        call_id: call_id(OPERATOR, 1, 0),
-        change: MemberChange::Remove(N0),
-    };
-    let model = serving(name, cluster, &[&[Put("A"), Get]], make).client_at(N0, [removal]);
-    drop_obsolete(with_properties(model, cluster), cluster)
+fn removed_reader() -> RaftBounds {
+    let cluster = taking_turns(2, 2).set(read_index);
+    cluster
+        .client([Put("A"), Get])
+        .client_at(N0, [Change(Remove(N0))])
 }
 
-/// The leader of three members takes a command, and replaces the voters by itself alone. The
-/// command may commit while the joint membership after it has not.
-fn joint_under_load(name: &str, make: Make<'_, Raft>) -> Model {
-    let cluster = Cluster {
-        terms: 2,
-        crashes: 0,
-        changes: MemberChanges::Joint,
-        ..SHRINKING
-    };
-    let replace = [MemberChange::Replace(NodeSet::first(1))];
-    drop_obsolete(changing(name, cluster, &[&replace], make), cluster)
-        .client(calls(0, &[Put("A")]))
-        .contacts(NodeSet::first(1))
+/// Node 1 is removed, restarts with an empty disk, and is added again in the same term. Messages
+/// from before its removal may still arrive.
+fn rejoining() -> RaftBounds {
+    taking_turns(2, 1)
+        .crashes(1)
+        .limit(|limits| limits.crash_empties_disk = true)
+        .client([Remove(N1), AddLearner(N1), Promote(N1)].map(Change))
 }
 
-/// A disk that is empty after every crash.
-#[derive(Debug)]
-struct ReplacedDisk;
-
-impl Mutation<Raft> for ReplacedDisk {
-    fn boot(
-        &self,
-        correct: &dyn Fn(&mut Durable, &mut Outbox<Raft>) -> Volatile,
-        durable: &mut Durable,
-        out: &mut Outbox<Raft>,
-    ) -> Volatile {
-        *durable = Durable::default();
-        correct(durable, out)
-    }
-}
-
-/// A model in which node 1 is removed, restarts with an empty disk, and is added again in the same
-/// term. Messages from before its removal may still arrive.
-fn rejoining(name: &str, make: Make<'_, Raft>) -> Model {
-    let cluster = Cluster {
-        spares: 0,
-        terms: 1,
-        crashes: 1,
-        candidates: Candidates::InTurn,
-        ..SPARE
-    };
-    let changes = [
-        MemberChange::Remove,
-        MemberChange::AddLearner,
-        MemberChange::Promote,
-    ]
-    .map(|change| change(NodeId(1)));
+fn after_replacing_the_disk(model: Model) -> Model {
     let replacement = [client_calls(0, N0), crash(N1), restart(N1)];
-    changing(name, cluster, &[&changes], &|raft| {
-        make(raft).bounded("a crash empties the disk", ReplacedDisk)
-    })
-    .outside_specification("a member's disk is replaced by an empty one")
-    .contacts(NodeSet::first(1))
-    .begins_after(
-        "n0 leads and appends the removal of n1, which restarts with an empty disk",
-        &[&FIRST_COMMIT[..], &replacement].concat(),
-    )
+    model
+        .outside_specification("a member's disk is replaced by an empty one")
+        .contacts(N0.into())
+        .begins_after(
+            "n0 leads and appends the removal of n1, which restarts with an empty disk",
+            &[&FIRST_COMMIT[..], &replacement].concat(),
+        )
 }
 
-pub(super) fn models() -> Vec<Check> {
-    let mut all = basic_changes();
-    all.extend(corner_cases());
-    all
+pub(super) fn add(suite: &mut Suite) {
+    models(suite);
+    bug_of_2015(suite);
+    bugs_of_liveness(suite);
+    bugs_of_timing(suite);
+    bugs_of_counting(suite);
 }
 
-fn basic_changes() -> Vec<Check> {
-    vec![
-        Check::holds_by_subsumption(|| {
-            let changes = [
-                MemberChange::AddLearner(NodeId(2)),
-                MemberChange::Promote(NodeId(2)),
-                MemberChange::Remove(NodeId(0)),
-            ];
-            correct("one-by-one-members", SPARE, &[&changes]).describe(
-                "two members and a spare, two terms; a learner joins and becomes a voter, another \
-                 leaves",
-            )
-        }),
-        Check::holds(|| {
-            correct("joint-members", JOINT, &[&replace()])
-                .sometimes(observed(COMPLETED), |seen| {
-                    seen.ghost.memberships().any(|members| !members.is_joint())
-                })
-                .describe(
-                    "two members and a spare, two terms; a voter is replaced by joint consensus",
-                )
-                .except(OVERWRITTEN)
-        }),
-        Check::holds_by_subsumption(|| {
-            joint_under_load("joint-under-load", &Variant::correct).describe(
-                "three members, two terms; two are removed by joint consensus while a command is \
-                 in flight",
-            )
-        }),
-        Check::holds(|| {
-            restarting_after_a_change(correct("removed-and-restarted", SHRINKING, &[&SHRINK]))
-                .describe(
-                    "three members, one term, one crash; two are removed, one after the other",
-                )
-                .except(TWO_LEADERS)
-                .except(OVERWRITTEN)
-                .except(INDIRECTLY)
-        }),
-        Check::holds_by_subsumption(|| {
-            correct("leader-of-two-removed", DEPLOYED, &[&REMOVE_FIRST])
-                .except(TWO_LEADERS)
-                .except(OVERWRITTEN)
-                .describe(
-                    "two members with pre-votes and quorum checks, two terms, one crash; either \
-                     removes the first",
-                )
-        }),
-    ]
-}
+fn models(suite: &mut Suite) {
+    let mut table = suite.table(|bounds| drop_obsolete(changing(bounds)));
+    let changes = [AddLearner(N2), Promote(N2), Remove(N0)].map(Change);
+    let replacing = |last_term| {
+        let replace = Change(Replace(NodeSet::from(1..3)));
+        with_spare(last_term).set(jointly).client([replace])
+    };
+    table
+        .holds("one-by-one-members", with_spare(2).client(changes))
+        .by_subsumption();
+    table.holds("joint-members", replacing(2)).with(|model| {
+        model
+            .except(OVERWRITTEN)
+            .sometimes(observed(COMPLETED), |seen| {
+                seen.ghost.memberships().any(|members| !members.is_joint())
+            })
+    });
+    table
+        .holds("joint-under-load", joint_under_load())
+        .with(|model| model.contacts(N0.into()))
+        .by_subsumption();
+    table
+        .holds("removed-and-restarted", shrinking().crashes(1))
+        .with(|model| with_one_leader(restarting_after_a_change(model)));
+    table
+        .holds("leader-of-two-removed", leader_of_two())
+        .with(|model| model.except(TWO_LEADERS).except(OVERWRITTEN))
+        .by_subsumption();
+    table
+        .holds("leader-of-four-removed", leader_of_four())
+        .with(with_one_leader);
+    let obsolete = SoundnessCheck::obsolete;
+    let learning = with_spare(1).client([Change(AddLearner(N2))]);
+    table.sound(obsolete, "obsolete with a learner", learning);
+    table.sound(obsolete, "obsolete with joint consensus", replacing(1));
 
-fn corner_cases() -> Vec<Check> {
-    vec![
-        Check::holds(|| {
-            leader_of_four("leader-of-four-removed", &Variant::correct)
-                .except(TWO_LEADERS)
-                .except(OVERWRITTEN)
-                .except(INDIRECTLY)
-                .describe("four members, one term; the leader removes itself, and may crash")
-        }),
-        Check::holds(|| {
-            reading_at_removed_leader("reads-at-a-removed-leader", &Variant::correct)
-                .except(OVERWRITTEN)
-                .describe("two members, two terms; the first removes itself; a put and a get")
-        }),
-        Check::holds(|| {
-            rejoining("replaced-disk", &Variant::correct)
-                .except(TWO_LEADERS)
-                .except(OVERWRITTEN)
-                .except(INDIRECTLY)
+    suite
+        .table(reading)
+        .holds("reads-at-a-removed-leader", removed_reader())
+        .with(|model| model.except(OVERWRITTEN));
+    let mut table = suite.table(changing);
+    table
+        .holds("replaced-disk", rejoining())
+        .about("n1 restarts during its removal")
+        .with(|model| {
+            with_one_leader(after_replacing_the_disk(model))
                 .never(TransitionKind::CRASH)
                 .never(TransitionKind::RESTART)
                 .never(kind!(deliver Message::Vote))
                 .never(kind!(fire Timer::Election))
-                .describe(
-                    "two members; one is removed, gets an empty disk, and joins again in the \
-                     same term",
-                )
-        }),
-        Check::holds_by_subsumption(|| {
-            correct("two-leaders-change", APART, &CHANGES_APART)
-                .describe(
-                    "four members, two terms begun with no-ops, one candidate in each; two \
-                     removals",
-                )
-                .except(OVERWRITTEN)
+        });
+    table
+        .holds("two-leaders-change", apart().set(no_ops))
+        .with(|model| drop_obsolete(model).except(OVERWRITTEN))
+        .by_subsumption()
+        .deep();
+}
+
+fn bug_of_2015(suite: &mut Suite) {
+    suite
+        .table(changing)
+        .bug(
+            "changes-too-early",
+            "a leader changes the members before it commits an entry of its term: the bug of 2015",
+        )
+        .changes("membership::admit_change")
+        .on_call(|node, call| match entry_for(node, call) {
+            Some(command) if !is_changing(node) => propose(node, command),
+            _ => Handling::Pass,
         })
-        .deep(),
-    ]
+        .breaks(SECOND_MAJORITY, apart())
+        .with(drop_obsolete);
 }
 
-#[expect(clippy::too_many_lines, reason = "a list of checks")]
-pub(super) fn bugs() -> Vec<Check> {
-    let one_term = Cluster { terms: 1, ..SPARE };
-    let no_crash = Cluster {
-        crashes: 0,
-        ..SHRINKING
+fn bugs_of_liveness(suite: &mut Suite) {
+    let mut table = suite.table(changing);
+    table
+        .bug(
+            "removed-never-campaigns",
+            "a node whose removal is not committed does not campaign, and refuses its vote to a \
+             shorter log",
+        )
+        .changes("membership::may_campaign")
+        .on_timer(|node, timer| {
+            let members = node.state.volatile.members.membership;
+            if *timer == Timer::Election && !members.has_voter(node.machine.me) {
+                node.out.set_timer(Timer::Election);
+                return Handling::Ignore;
+            }
+            Handling::Pass
+        })
+        .breaks(A_LEADER_COMMITS, leader_of_two());
+    table
+        .again("removed-never-campaigns")
+        .named(
+            "removed-of-four-never-campaigns",
+            "a leader of four removes itself, restarts and does not campaign, while another \
+             member is down",
+        )
+        .breaks(A_LEADER_COMMITS, leader_of_four())
+        .with(drop_obsolete);
+    let changes = [AddLearner(N2), Remove(N0)].map(Change);
+    table
+        .bug(
+            "learner-hides-its-term",
+            "a learner with a later term ignores the leader, and never tells it so",
+        )
+        .changes("membership::wait_as_non_voter")
+        .after_step(|node| {
+            let is_stale = |message: &Message| matches!(message, Message::Stale { .. });
+            node.outputs.retain(|output| !sends(output, is_stale));
+        })
+        .breaks(A_LEADER_COMMITS, with_spare(2).client(changes));
+    table
+        .bug(
+            "answer-from-before-removal",
+            "an answer from before a node was removed counts after it was added again (raft-rs, \
+             issue 571)",
+        )
+        .changes("membership::precedes_joining")
+        .after_step(|node| {
+            if let Role::Leader(leader) = &mut node.state.volatile.role {
+                unchecked::change_progress(leader, |progress| progress.first_round = 0);
+            }
+        })
+        .breaks(A_LEADER_COMMITS, rejoining())
+        .with(after_replacing_the_disk);
+}
+
+/// A change begins, takes effect or ends at the wrong moment.
+fn bugs_of_timing(suite: &mut Suite) {
+    let mut table = suite.table(changing);
+    table
+        .bug(
+            "counts-from-commit",
+            "a change takes effect when it is known to be committed, which a restart forgets",
+        )
+        .changes("membership::adopt_appended_membership")
+        // The entry is sent with the next heartbeat.
+        .on_call(|node, call| match entry_for(node, call) {
+            Some(command) if has_committed_in_term(node) && !is_changing(node) => {
+                let term = node.state.durable.term;
+                node.state.durable.log.push(Entry { term, command });
+                let position = node.state.durable.log.last();
+                node.out.emit(Event::Proposed { position });
+                Handling::Ignore
+            }
+            _ => Handling::Pass,
+        })
+        .after_step(|node| {
+            let State { durable, volatile } = &mut *node.state;
+            volatile.members = node.machine.members_at(durable, volatile.commit);
+        })
+        .after_boot(|node| {
+            let raft = plain(N0, NodeSet::first(3));
+            node.volatile.members = raft.members_at(node.durable, node.volatile.commit);
+        })
+        .breaks(SECOND_MAJORITY, shrinking().crashes(1));
+    table
+        .bug(
+            "overlapping-changes",
+            "a change begins before the previous one is committed",
+        )
+        .changes("membership::admit_change")
+        .on_call(|node, call| match entry_for(node, call) {
+            Some(command) if has_committed_in_term(node) => propose(node, command),
+            _ => Handling::Pass,
+        })
+        .breaks(SECOND_MAJORITY, shrinking());
+    table
+        .bug(
+            "completes-uncommitted-change",
+            "a leader ends joint consensus at its next commit, even if that is of an earlier entry",
+        )
+        .changes("membership::complete_change")
+        .after_step(|node| {
+            let mut members = node.state.volatile.members.membership;
+            if members.is_joint() && node.state.volatile.commit > node.before.volatile.commit {
+                members.outgoing = NodeSet::EMPTY;
+                let (command, mut out) = (Command::Members(members), Outbox::default());
+                unchecked::propose(node.machine, node.state, command, &mut out);
+                node.outputs.extend(out.drain());
+            }
+        })
+        .breaks(SECOND_MAJORITY, joint_under_load())
+        .with(|model| drop_obsolete(model).contacts(N0.into()));
+}
+
+/// A quorum is counted among the wrong nodes.
+fn bugs_of_counting(suite: &mut Suite) {
+    suite
+        .table(changing)
+        .bug(
+            "removed-leader-counts",
+            "a leader that is no longer a member counts its own copy",
+        )
+        .changes("commitment::is_stored_by_majority")
+        .after_step(|node| {
+            let voters = node.state.volatile.members.membership.voters;
+            let last = node.state.durable.log.last().index;
+            if let Role::Leader(leader) = &node.state.volatile.role
+                && !voters.contains(node.machine.me)
+                && voters.majority() <= followers_with(leader, last).len() + 1
+                && node.state.volatile.commit < last
+            {
+                commit(node, last);
+            }
+        })
+        .breaks(SURVIVES, with_spare(1).client([Change(Remove(N0))]));
+    suite
+        .table(reading)
+        .bug(
+            "removed-leader-confirms-read",
+            "a leader that is removing itself counts itself for a read (raft-io 1.0.0)",
+        )
+        .changes("reading::answer_reads")
+        .after_step(|node| {
+            let volatile = &mut node.state.volatile;
+            let voters = volatile.members.membership.voters;
+            if let Role::Leader(leader) = &mut volatile.role
+                && !voters.contains(node.machine.me)
+                && voters.majority() <= leader.confirmed.len()
+            {
+                let ready = leader.reads.extract_if(.., |read| {
+                    read.round <= leader.round && read.index <= volatile.commit
+                });
+                for read in ready {
+                    let value = read.key.and_then(|key| volatile.store.values.get(&key));
+                    let (call_id, reply) = (read.call_id, Reply::Value(value.cloned()));
+                    node.outputs
+                        .push(Output::Event(Event::Replied { call_id, reply }));
+                }
+            }
+        })
+        .breaks(LINEARIZABLE, removed_reader());
+    suite
+        .table(changing)
+        .bug(
+            "new-majority-alone",
+            "during joint consensus, a majority of the new members is enough",
+        )
+        .changes("membership::is_quorum")
+        .after_step(|node| node.state.volatile.members.membership.outgoing = NodeSet::EMPTY)
+        .breaks(SECOND_MAJORITY, shrinking_jointly(1));
+}
+
+/// The entry for a change that a leader is asked for, whether or not the change is permitted.
+fn entry_for(node: &Before<'_, Raft>, call: &Call) -> Option<Command> {
+    let Call::Members { change, .. } = *call else {
+        return None;
     };
-    vec![
-        Check::violates(SECOND_MAJORITY, || {
-            let cluster = Cluster {
-                first_entry: FirstEntry::Client,
-                ..APART
-            };
-            let make = with(Bug::ChangesTooEarly);
-            let model = changing("changes-too-early", cluster, &CHANGES_APART, &make);
-            drop_obsolete(model, cluster).describe(
-                "a leader changes the members before it commits an entry of its term: the bug of \
-                 2015",
-            )
-        }),
-        Check::violates(A_LEADER_COMMITS, || {
-            changing(
-                "removed-never-campaigns",
-                DEPLOYED,
-                &[&REMOVE_FIRST],
-                &with(Bug::RemovedNeverCampaigns),
-            )
-            .describe(
-                "a node whose removal is not committed does not campaign, and refuses its vote to \
-                 a shorter log",
-            )
-        }),
-        Check::violates(A_LEADER_COMMITS, || {
-            leader_of_four(
-                "removed-of-four-never-campaigns",
-                &with(Bug::RemovedNeverCampaigns),
-            )
-            .describe(
-                "a leader of four removes itself, restarts and does not campaign, while another \
-                 member is down",
-            )
-        }),
-        Check::violates(A_LEADER_COMMITS, || {
-            let changes = [ADD[0], REMOVE_FIRST[0]];
-            changing(
-                "learner-hides-its-term",
-                SPARE,
-                &[&changes],
-                &with(Bug::LearnerHidesTerm),
-            )
-            .describe("a learner with a later term ignores the leader, and never tells it so")
-        }),
-        Check::violates(A_LEADER_COMMITS, || {
-            rejoining(
-                "answer-from-before-removal",
-                &with(Bug::AcceptsAnswerFromBefore),
-            )
-            .describe(
-                "an answer from before a node was removed counts after it was added again \
-                 (raft-rs, issue 571)",
-            )
-        }),
-        Check::violates(SECOND_MAJORITY, || {
-            let make = with(Bug::CountsFromCommit);
-            changing("counts-from-commit", SHRINKING, &[&SHRINK], &make).describe(
-                "a change takes effect when it is known to be committed, which a restart forgets",
-            )
-        }),
-        Check::violates(SECOND_MAJORITY, move || {
-            let make = with(Bug::OverlappingChanges);
-            changing("overlapping-changes", no_crash, &[&SHRINK], &make)
-                .describe("a change begins before the previous one is committed")
-        }),
-        Check::violates(SECOND_MAJORITY, || {
-            let make = with(Bug::CompletesUncommittedChange);
-            joint_under_load("completes-uncommitted-change", &make).describe(
-                "a leader ends joint consensus at its next commit, even if that is of an earlier \
-                 entry",
-            )
-        }),
-        Check::violates(SURVIVES, move || {
-            let remove = [MemberChange::Remove(NodeId(0))];
-            let make = with(Bug::RemovedLeaderCounts);
-            changing("removed-leader-counts", one_term, &[&remove], &make)
-                .describe("a leader that is no longer a member counts its own copy")
-        }),
-        Check::violates(LINEARIZABLE, || {
-            let make = with(Bug::RemovedLeaderConfirms);
-            reading_at_removed_leader("removed-leader-confirms-read", &make).describe(
-                "a leader that is removing itself counts itself for a read (raft-io 1.0.0)",
-            )
-        }),
-        Check::violates(SECOND_MAJORITY, move || {
-            let cluster = Cluster {
-                changes: MemberChanges::Joint,
-                ..no_crash
-            };
-            let replace = [MemberChange::Replace(NodeSet::first(1))];
-            let make = with(Bug::NewMajorityAlone);
-            changing("new-majority-alone", cluster, &[&replace], &make)
-                .describe("during joint consensus, a majority of the new members is enough")
-        }),
-    ]
+    let durable = &node.state.durable;
+    let latest = node.machine.members_at(durable, durable.log.last().index);
+    is_leader(&node.state.volatile).then(|| Command::Members(changed(latest.membership, change)))
 }
 
-pub(super) fn soundness_checks() -> Vec<SoundnessCheck> {
-    vec![
-        SoundnessCheck::obsolete("obsolete with a learner", || {
-            correct("", Cluster { terms: 1, ..SPARE }, &[&ADD])
-        }),
-        SoundnessCheck::obsolete("obsolete with joint consensus", || {
-            correct("", Cluster { terms: 1, ..JOINT }, &[&replace()])
-        }),
-    ]
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Bug {
-    ChangesTooEarly,
-    /// A change takes effect only once it is committed. Its entry is sent with the next heartbeat.
-    CountsFromCommit,
-    OverlappingChanges,
-    CompletesUncommittedChange,
-    RemovedLeaderCounts,
-    RemovedLeaderConfirms,
-    NewMajorityAlone,
-    RemovedNeverCampaigns,
-    AcceptsAnswerFromBefore,
-    LearnerHidesTerm,
-}
-
-impl Mutation<Raft> for Bug {
-    fn boot(
-        &self,
-        correct: &dyn Fn(&mut Durable, &mut Outbox<Raft>) -> Volatile,
-        durable: &mut Durable,
-        out: &mut Outbox<Raft>,
-    ) -> Volatile {
-        let mut volatile = correct(durable, out);
-        if *self == Self::CountsFromCommit {
-            let mut committed = durable.clone();
-            committed.log.truncate(volatile.commit);
-            volatile.members = correct(&mut committed, &mut Outbox::default()).members;
-        }
-        volatile
-    }
-
-    fn modify_input(
-        &self,
-        correct: &Raft,
-        state: &mut State<Raft>,
-        input: Input<Raft>,
-        out: &mut Outbox<Raft>,
-    ) -> Option<Input<Raft>> {
-        match (self, input) {
-            (_, Input::Call(Call::Members { change, .. }))
-                if self.begins_change(correct, state) =>
-            {
-                let last = state.durable.log.last().index;
-                let members = correct.members_at(&state.durable, last).membership;
-                let command = Command::Members(changed(members, change));
-                if *self == Self::CountsFromCommit {
-                    let term = state.durable.term;
-                    state.durable.log.push(Entry { term, command });
-                    let position = state.durable.log.last();
-                    out.emit(Event::Proposed { position });
-                } else {
-                    unchecked::propose(correct, state, command, out);
-                }
-                None
-            }
-            (Self::RemovedNeverCampaigns, Input::Timer(Timer::Election))
-                if !state.volatile.members.membership.has_voter(correct.me) =>
-            {
-                out.set_timer(Timer::Election);
-                None
-            }
-            (_, input) => Some(input),
-        }
-    }
-
-    fn modify_output(
-        &self,
-        correct: &Raft,
-        before: &State<Raft>,
-        state: &mut State<Raft>,
-        mut outputs: Vec<Output<Raft>>,
-    ) -> Vec<Output<Raft>> {
-        match self {
-            Self::CountsFromCommit => {
-                let commit = state.volatile.commit;
-                state.volatile.members = correct.members_at(&state.durable, commit);
-            }
-            Self::LearnerHidesTerm => outputs.retain(|output| {
-                !matches!(
-                    output,
-                    Output::Send {
-                        message: Message::Stale { .. },
-                        ..
-                    }
-                )
-            }),
-            Self::NewMajorityAlone => {
-                state.volatile.members.membership.outgoing = NodeSet::EMPTY;
-            }
-            Self::CompletesUncommittedChange => {
-                let mut members = state.volatile.members.membership;
-                if members.is_joint() && state.volatile.commit > before.volatile.commit {
-                    members.outgoing = NodeSet::EMPTY;
-                    let mut out = Outbox::default();
-                    unchecked::propose(correct, state, Command::Members(members), &mut out);
-                    outputs.extend(out.drain());
-                }
-            }
-            Self::RemovedLeaderCounts => {
-                let mut out = Outbox::default();
-                count_own_copy(correct, state, &mut out);
-                outputs.extend(out.drain());
-            }
-            Self::RemovedLeaderConfirms => {
-                let answers = count_own_confirmation(correct, state);
-                outputs.extend(answers.into_iter().map(Output::Event));
-            }
-            Self::ChangesTooEarly | Self::OverlappingChanges | Self::RemovedNeverCampaigns => {}
-            Self::AcceptsAnswerFromBefore => {
-                change_progress(state, |progress| progress.first_round = 0);
-            }
-        }
-        outputs
-    }
-}
-
-impl Bug {
-    /// True if this bug appends a requested membership change itself, instead of passing the call
-    /// to the correct machine. The correct machine might refuse the change, or let it take effect
-    /// sooner.
-    fn begins_change(self, correct: &Raft, state: &State<Raft>) -> bool {
-        let log = &state.durable.log;
-        let commit = state.volatile.commit;
-        let committed = log.position(commit);
-        let has_committed = committed.is_some_and(|position| position.term == state.durable.term);
-        let is_pending = commit < correct.members_at(&state.durable, log.last().index).index;
-        is_leader(&state.volatile)
-            && match self {
-                Self::ChangesTooEarly => !is_pending,
-                Self::OverlappingChanges => has_committed,
-                Self::CountsFromCommit => has_committed && !is_pending,
-                Self::CompletesUncommittedChange
-                | Self::RemovedLeaderCounts
-                | Self::RemovedLeaderConfirms
-                | Self::NewMajorityAlone
-                | Self::RemovedNeverCampaigns
-                | Self::AcceptsAnswerFromBefore
-                | Self::LearnerHidesTerm => false,
-            }
-    }
-}
-
-/// The membership after a change, whether or not the change is permitted.
 fn changed(mut members: Membership, change: MemberChange) -> Membership {
     match change {
-        MemberChange::AddLearner(node) => {
+        AddLearner(node) => {
             members.learners.insert(node);
         }
-        MemberChange::Promote(node) => {
+        Promote(node) => {
             members.learners.remove(node);
             members.voters.insert(node);
         }
-        MemberChange::Remove(node) => {
+        Remove(node) => {
             members.voters.remove(node);
         }
-        MemberChange::Replace(voters) => members.voters = voters,
+        Replace(voters) => members.voters = voters,
     }
     members
 }
 
-/// If the leader is no longer a voter, commits its log as soon as its own copy would complete a
-/// majority.
-fn count_own_copy(correct: &Raft, state: &mut State<Raft>, out: &mut Outbox<Raft>) {
-    let Role::Leader(leader) = &state.volatile.role else {
-        return;
-    };
-    let voters = state.volatile.members.membership.voters;
-    let last = state.durable.log.last().index;
-    let copies = leader
-        .progress
-        .values()
-        .filter(|progress| last <= progress.matching);
-    if !voters.contains(correct.me)
-        && voters.majority() <= copies.count() + 1
-        && state.volatile.commit < last
-    {
-        unchecked::commit(correct, state, last, out);
-    }
+/// True if the log has a change that is not committed.
+fn is_changing(node: &Before<'_, Raft>) -> bool {
+    let durable = &node.state.durable;
+    let latest = node.machine.members_at(durable, durable.log.last().index);
+    node.state.volatile.commit < latest.index
 }
 
-/// If the leader is no longer a voter, answers the reads for which its own confirmation would
-/// complete a majority.
-fn count_own_confirmation(correct: &Raft, state: &mut State<Raft>) -> Vec<Event> {
-    let volatile = &mut state.volatile;
-    let voters = volatile.members.membership.voters;
-    let mut answers = Vec::new();
-    if let Role::Leader(leader) = &mut volatile.role
-        && !voters.contains(correct.me)
-        && voters.majority() <= leader.confirmed.len()
-    {
-        leader.reads.retain(|read| {
-            let is_ready = read.round <= leader.round && read.index <= volatile.commit;
-            if is_ready {
-                let call_id = read.call_id;
-                let value = read
-                    .key
-                    .as_ref()
-                    .and_then(|key| volatile.store.values.get(key));
-                let reply = Reply::Value(value.cloned());
-                answers.push(Event::Replied { call_id, reply });
-            }
-            !is_ready
-        });
-    }
-    answers
+fn has_committed_in_term(node: &Before<'_, Raft>) -> bool {
+    let committed = node.state.durable.log.position(node.state.volatile.commit);
+    committed.is_some_and(|position| position.term == node.state.durable.term)
+}
+
+/// Appends and replicates an entry in place of the correct machine, which might refuse it.
+fn propose(node: &mut Before<'_, Raft>, command: Command) -> Handling {
+    unchecked::propose(node.machine, node.state, command, node.out);
+    Handling::Ignore
 }

@@ -1,84 +1,40 @@
 //! Pipelining: a leader sends entries before earlier ones are acknowledged (thesis §10.2.2).
 
-use quorate_checker::check::{Check, SoundnessCheck};
-use quorate_checker::variant::Mutation;
-use quorate_machine::{Input, Outbox, State};
-use quorate_protocols::consensus::raft::{FirstEntry, Flow, Message, Raft};
+use quorate_protocols::consensus::raft::{Message, Role};
 
-use super::bugs::{buggy, leader_mut};
+use super::bounds::{no_ops, pipelined, single_entries, two_terms};
+use super::clients::Op::Put;
+use super::model::{model, reduced};
 use super::properties::A_LEADER_COMMITS;
-use super::script::Op::Put;
-use super::{Cluster, THREE, correct, obsolete, symmetric};
+use crate::common::prelude::*;
 
-/// A cluster that allows two messages in flight, with one entry each.
-const PIPELINED: Cluster = Cluster {
-    batch: 1,
-    flow: Flow::Pipelined { messages_max: 2 },
-    ..THREE
-};
+pub(super) fn add(suite: &mut Suite) {
+    let cluster = |count| two_terms(count).set(pipelined).set(single_entries);
+    let two_puts = |count| cluster(count).client([Put("A"), Put("B")]);
 
-const TWO_PIPELINED: Cluster = Cluster {
-    members: 2,
-    ..PIPELINED
-};
+    let mut table = suite.table(|bounds| reduced(model(bounds)));
+    let (obsolete, symmetry) = (SoundnessCheck::obsolete, SoundnessCheck::symmetric);
+    table.holds("pipelined", two_puts(3));
+    table.sound(obsolete, "obsolete with pipelining", two_puts(2));
+    table.sound(symmetry, "symmetric with pipelining", two_puts(2));
 
-pub(super) fn models() -> Vec<Check> {
-    vec![Check::holds(|| {
-        correct("pipelined", PIPELINED, &[&[Put("A"), Put("B")]]).describe(
-            "three members, two terms; two commands, two messages ahead of one entry each",
+    suite
+        .table(model)
+        .bug(
+            "in-flight-never-reset",
+            "lost messages count as in flight forever, and nothing more is sent",
         )
-    })]
-}
-
-pub(super) fn bugs() -> Vec<Check> {
-    vec![Check::violates(A_LEADER_COMMITS, || {
-        let cluster = Cluster {
-            first_entry: FirstEntry::NoOp,
-
-            ..TWO_PIPELINED
-        };
-        let bug = Bug::InFlightNeverReset;
-        buggy(bug, "in-flight-never-reset", cluster, &[])
-            .describe("lost messages count as in flight forever, and nothing more is sent")
-    })]
-}
-
-pub(super) fn soundness_checks() -> Vec<SoundnessCheck> {
-    vec![
-        obsolete(
-            "obsolete with pipelining",
-            TWO_PIPELINED,
-            &[&[Put("A"), Put("B")]],
-        ),
-        symmetric(
-            "symmetric with pipelining",
-            TWO_PIPELINED,
-            &[&[Put("A"), Put("B")]],
-        ),
-    ]
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Bug {
-    InFlightNeverReset,
-}
-
-impl Mutation<Raft> for Bug {
-    fn modify_input(
-        &self,
-        _: &Raft,
-        state: &mut State<Raft>,
-        input: Input<Raft>,
-        _: &mut Outbox<Raft>,
-    ) -> Option<Input<Raft>> {
-        if let Input::Message { from, message } = &input
-            && let Message::Conflict { hint, .. } = message
-            && *self == Self::InFlightNeverReset
-        {
-            let progress = leader_mut(state)?.progress.get_mut(from)?;
-            progress.next = hint.index.max(progress.matching).next();
-            return None;
-        }
-        Some(input)
-    }
+        .changes("replication::on_conflict")
+        .on_message(|node, from, message| {
+            let Message::Conflict { hint, .. } = message else {
+                return Handling::Pass;
+            };
+            if let Role::Leader(leader) = &mut node.state.volatile.role
+                && let Some(progress) = leader.progress.get_mut(&from)
+            {
+                progress.next = hint.index.max(progress.matching).next();
+            }
+            Handling::Ignore
+        })
+        .breaks(A_LEADER_COMMITS, cluster(2).set(no_ops));
 }

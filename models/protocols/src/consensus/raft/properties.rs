@@ -1,31 +1,22 @@
 //! The properties of Raft: Figure 3 of the paper, and those of replication, clients and extensions.
 
 use quorate_checker::clocks::{Timed, Timing};
-use quorate_checker::ghost::Ghost;
-use quorate_checker::model::ClusterModel;
-use quorate_checker::property::Property;
-use quorate_checker::scope::{observed, of_nodes};
-use quorate_checker::state::{NodeState, Observed, Snapshot};
-use quorate_machine::{Machine, NodeId, NodeSet};
+use quorate_checker::state::Observed;
+use quorate_papers_models::raft_paper::properties::{
+    ELECTION_SAFETY, LEADER_COMPLETENESS, LOG_MATCHING, STATE_MACHINE_SAFETY,
+};
 use quorate_protocols::consensus::raft::{
-    Durable, Index, Log, Membership, Position, Role, Volatile,
+    Durable, Index, Log, Membership, Position, Role, Store, Volatile,
 };
 
 use super::Member;
-pub(super) use super::history::{ELECTION_SAFETY, OWN_TERM, STATE_MACHINE_SAFETY};
-use super::history::{History, TermLeader};
+use super::history::{ClientHistory, History, OWN_TERM, TermLeader};
+use crate::common::prelude::*;
+use crate::common::properties::LINEARIZABLE;
 
 pub(super) const LEADER_APPEND_ONLY: Property = Property {
     name: "Leader Append-Only",
     meaning: "A leader only appends to its log.",
-};
-pub(super) const LOG_MATCHING: Property = Property {
-    name: "Log Matching",
-    meaning: "Two logs that have an entry with the same index and term are equal up to it.",
-};
-pub(super) const LEADER_COMPLETENESS: Property = Property {
-    name: "Leader Completeness",
-    meaning: "An entry committed in a term is in the log of every leader of a later term.",
 };
 pub(super) const SURVIVES: Property = Property {
     name: "committed entries survive",
@@ -35,16 +26,12 @@ pub(super) const MATCH_INDEX: Property = Property {
     name: "match index is sound",
     meaning: "A follower has every entry that the leader of its term believes it to have.",
 };
-pub(super) const LINEARIZABLE: Property = Property {
-    name: "linearizable",
-    meaning: "Clients see one store, and each command takes effect once.",
-};
 pub(super) const A_LEADER_COMMITS: Property = Property {
     name: "a leader commits",
     meaning: "Once faults end, an elected leader commits its whole log, and every running member \
         receives it.",
 };
-pub(super) const FAIR_RUNS: Property = Property {
+pub(super) const LOGS_CONVERGE: Property = Property {
     name: "logs converge on every fair run",
     meaning: "Once elections have ended, a leader commits its log at all members.",
     // This holds in whatever order messages arrive and timers fire.
@@ -103,7 +90,7 @@ impl<M: HasRaft, C: Timing<M>> HasRaft for Timed<M, C> {
     }
 }
 
-/// A ghost (the checker's record of a run) that includes the [`History`] of the cluster.
+/// A history variable that includes the [`History`] of the cluster.
 pub(super) trait HasHistory<M: HasRaft>: Ghost<M> + AsRef<History> {}
 
 impl<M: HasRaft, G: Ghost<M> + AsRef<History>> HasHistory<M> for G {}
@@ -113,18 +100,42 @@ pub(super) fn with_safety<M: HasRaft, G: HasHistory<M>>(
     model: ClusterModel<M, G>,
     first: NodeSet,
 ) -> ClusterModel<M, G> {
-    model
-        .always(observed(ELECTION_SAFETY), is_unviolated(ELECTION_SAFETY))
-        .always(
-            observed(STATE_MACHINE_SAFETY),
-            is_unviolated(STATE_MACHINE_SAFETY),
-        )
-        .always(observed(OWN_TERM), is_unviolated(OWN_TERM))
+    let completeness = LEADER_COMPLETENESS
+        .means("An entry committed in a term is in the log of every leader of a later term.");
+    with_safety_of_events(model)
         .always(of_nodes(LOG_MATCHING), log_matching)
         .always(of_nodes(MATCH_INDEX), match_index_is_sound)
         .always(of_nodes(SURVIVES), move |nodes| survives(nodes, first))
         .always(LEADER_APPEND_ONLY, leader_append_only)
-        .always(LEADER_COMPLETENESS, leader_completeness)
+        .always(completeness, leader_completeness)
+}
+
+/// Adds the properties that the [`History`] judges at each event.
+pub(super) fn with_safety_of_events<M: Machine, G: Ghost<M> + AsRef<History>>(
+    model: ClusterModel<M, G>,
+) -> ClusterModel<M, G> {
+    let same = STATE_MACHINE_SAFETY.means("No two nodes apply different entries at one index.");
+    with_election_safety(model)
+        .always(observed(same), is_unviolated(same))
+        .always(observed(OWN_TERM), is_unviolated(OWN_TERM))
+}
+
+pub(super) fn with_election_safety<M: Machine, G: Ghost<M> + AsRef<History>>(
+    model: ClusterModel<M, G>,
+) -> ClusterModel<M, G> {
+    let one_leader = ELECTION_SAFETY.means("At most one leader is elected in a term.");
+    model.always(observed(one_leader), is_unviolated(one_leader))
+}
+
+/// Adds [`LINEARIZABLE`]. `clients` finds the history of the clients in that of the model.
+pub(super) fn linearizable<M: Machine, G: Ghost<M>>(
+    model: ClusterModel<M, G>,
+    clients: fn(&G) -> &ClientHistory,
+) -> ClusterModel<M, G> {
+    let once = LINEARIZABLE.means("Clients see one store, and each command takes effect once.");
+    model.always(observed(once), move |seen| {
+        clients(seen.ghost).calls.is_linearizable()
+    })
 }
 
 /// Returns a condition that holds while the history has recorded no violation of `property`.
@@ -157,9 +168,31 @@ pub(super) fn running<'a, M: HasRaft, G: Ghost<M>>(
     })
 }
 
-fn every_pair<T>(items: &[T], is_sound: impl Fn(&T, &T) -> bool) -> bool {
-    let mut places = items.iter().enumerate();
-    places.all(|(place, one)| items[..place].iter().all(|other| is_sound(one, other)))
+/// The running nodes with their ids, for a condition [`of_nodes`].
+pub(super) fn up<'a, M: Machine>(
+    nodes: &[&'a NodeState<M>],
+) -> impl Iterator<Item = (NodeId, &'a State<M>)> {
+    let all = (0..).map(NodeId).zip(nodes);
+    all.filter_map(|(id, node)| Some((id, node.up()?)))
+}
+
+/// The disks with the ids of their nodes, for a condition [`of_nodes`].
+pub(super) fn disks<'a, M: Machine>(
+    nodes: &[&'a NodeState<M>],
+) -> impl Iterator<Item = (NodeId, &'a M::Durable)> {
+    let all = (0..).map(NodeId).zip(nodes);
+    all.filter_map(|(id, node)| Some((id, node.durable()?)))
+}
+
+fn every_pair<T>(
+    items: &[T],
+    condition: impl Fn(&T, &T) -> Result<(), Evidence>,
+) -> Result<(), Evidence> {
+    items.iter().enumerate().try_for_each(|(place, later)| {
+        items[..place]
+            .iter()
+            .try_for_each(|earlier| condition(earlier, later))
+    })
 }
 
 pub(super) fn two_leaders<M: HasRaft, G: Ghost<M>>(snapshot: &Snapshot<'_, M, G>) -> bool {
@@ -169,44 +202,53 @@ pub(super) fn two_leaders<M: HasRaft, G: Ghost<M>>(snapshot: &Snapshot<'_, M, G>
         > 1
 }
 
-fn log_matching<M: HasRaft>(nodes: &[&NodeState<M>]) -> bool {
-    let logs = nodes.iter().filter_map(|node| Some(&node.durable()?.log));
-    every_pair(&logs.collect::<Vec<_>>(), |one, other| {
-        are_matching(one, other)
+fn log_matching<M: HasRaft>(nodes: &[&NodeState<M>]) -> Result<(), Evidence> {
+    let logs: Vec<_> = disks(nodes).map(|(id, disk)| (id, &disk.log)).collect();
+    every_pair(&logs, |(one, ours), (other, theirs)| {
+        let last = ours.last().index.min(theirs.last().index);
+        let base = ours.base().index.max(theirs.base().index);
+        let mut are_equal = ours.position(base) == theirs.position(base);
+        // Compare from the front. Once the logs differ, they must not agree on the term of any
+        // later index.
+        for index in (base.0 + 1..=last.0).map(Index) {
+            let is_shared = ours.position(index) == theirs.position(index);
+            require!(
+                !is_shared || (are_equal && ours.get(index) == theirs.get(index)),
+                "The entries of {one} and {other} at index {index:?} have the same term, but \
+                 their logs differ up to there: {one} has {ours:?}, and {other} has {theirs:?}."
+            )?;
+            are_equal &= is_shared;
+        }
+        Ok(())
     })
 }
 
-fn are_matching(one: &Log, other: &Log) -> bool {
-    let last = one.last().index.min(other.last().index);
-    let base = one.base().index.max(other.base().index);
-    let mut are_equal = one.position(base) == other.position(base);
-    // Compare from the front. Once the logs differ, they must not agree on the term of any later
-    // index.
-    (base.0 + 1..=last.0).map(Index).all(|index| {
-        let is_shared = one.position(index) == other.position(index);
-        let is_sound = !is_shared || (are_equal && one.get(index) == other.get(index));
-        are_equal &= is_shared;
-        is_sound
-    })
-}
-
-fn match_index_is_sound<M: HasRaft>(nodes: &[&NodeState<M>]) -> bool {
-    nodes.iter().filter_map(|node| node.up()).all(|state| {
+fn match_index_is_sound<M: HasRaft>(nodes: &[&NodeState<M>]) -> Result<(), Evidence> {
+    for (id, state) in up(nodes) {
         let Role::Leader(leader) = &M::raft(&state.volatile).role else {
-            return true;
+            continue;
         };
-        leader.progress.iter().all(|(follower, progress)| {
+        let log = &state.durable.log;
+        for (follower, progress) in &leader.progress {
             let place = usize::try_from(follower.0).ok();
-            let Some(durable) = place.and_then(|place| nodes.get(place)?.durable()) else {
-                return true;
+            let Some(disk) = place.and_then(|place| nodes.get(place)?.durable()) else {
+                continue;
             };
+            let matching = progress.matching;
             // In a later term the follower may follow another leader.
-            let position = state.durable.log.position(progress.matching);
-            durable.term != state.durable.term
-                || progress.matching < state.durable.log.base().index
-                || position.is_some_and(|position| has(durable, position))
-        })
-    })
+            require!(
+                disk.term != state.durable.term
+                    || matching < log.base().index
+                    || log
+                        .position(matching)
+                        .is_some_and(|position| has(disk, position)),
+                "The leader {id} believes that {follower} has its log {log:?} up to index \
+                 {matching:?}, but {follower} has {:?}.",
+                disk.log
+            )?;
+        }
+    }
+    Ok(())
 }
 
 /// True if the disk has the entry, or a snapshot that includes it. Compacted entries are committed,
@@ -215,62 +257,80 @@ fn has(durable: &Durable, position: Position) -> bool {
     position.index < durable.log.base().index || durable.log.contains(position)
 }
 
-fn survives<M: HasRaft>(nodes: &[&NodeState<M>], first: NodeSet) -> bool {
-    let disks: Vec<_> = nodes.iter().map(|node| node.durable()).collect();
-    let mut running = nodes.iter().filter_map(|node| node.up());
-    running.all(|state| {
-        is_on_quorum(
-            &disks,
+fn survives<M: HasRaft>(nodes: &[&NodeState<M>], first: NodeSet) -> Result<(), Evidence> {
+    up(nodes).try_for_each(|(id, state)| {
+        let (durable, volatile) = (&state.durable, M::raft(&state.volatile));
+        on_quorum(
+            nodes,
             first,
-            &state.durable,
-            M::raft(&state.volatile).commit,
+            &Running {
+                id,
+                durable,
+                volatile,
+            },
         )
     })
 }
 
-/// True if the entry at index `commit` of the log in `own` is on the `disks` of a quorum of the
-/// membership in force at that index. `first` is the initial membership.
-pub(super) fn is_on_quorum(
-    disks: &[Option<&Durable>],
+/// The entry at the commit index of `node` is on the disks of a quorum of the membership in force
+/// at that index. `first` is the initial membership.
+pub(super) fn on_quorum<M: Machine<Durable = Durable>>(
+    nodes: &[&NodeState<M>],
     first: NodeSet,
-    own: &Durable,
-    commit: Index,
-) -> bool {
-    let Some(position) = own.log.position(commit) else {
-        return false;
+    node: &Running<'_>,
+) -> Result<(), Evidence> {
+    let (id, log, commit) = (node.id, &node.durable.log, node.volatile.commit);
+    let Some(position) = log.position(commit) else {
+        return Err(format!("{id} has committed index {commit:?}, but its log is {log:?}.").into());
     };
-    let holders = (0..)
-        .map(NodeId)
-        .zip(disks)
-        .filter(|(_, durable)| durable.is_some_and(|durable| has(durable, position)));
-    let changed = own.log.members_at(commit).or(own.snapshot.members);
+    let holders = disks(nodes).filter(|(_, disk)| has(disk, position));
+    let holders: NodeSet = holders.map(|(id, _)| id).collect();
+    let changed = log.members_at(commit).or(node.durable.snapshot.members);
     let members = changed.map_or(Membership::of(first), |current| current.membership);
-    members.is_quorum(holders.map(|(id, _)| id).collect())
+    require!(
+        members.is_quorum(holders),
+        "{id} has committed the entry {position:?}, but only the disks of {holders} have it, \
+         which are no majority of the {members:?}."
+    )
 }
 
-fn leader_append_only<M: HasRaft, G: HasHistory<M>>(snapshot: &Snapshot<'_, M, G>) -> bool {
+fn leader_append_only<M: HasRaft, G: HasHistory<M>>(
+    snapshot: &Snapshot<'_, M, G>,
+) -> Result<(), Evidence> {
     let mut leaders = snapshot
         .running()
         .filter(|(_, state)| is_leader(M::raft(&state.volatile)));
-    leaders.all(|(id, state)| {
+    leaders.try_for_each(|(id, state)| {
+        let term = state.durable.term;
         let log = M::unwritten(&state.volatile).unwrap_or(&state.durable.log);
-        let is_own = |leader: &&TermLeader| (leader.node, leader.term) == (id, state.durable.term);
+        let is_own = |leader: &&TermLeader| (leader.node, leader.term) == (id, term);
         let own = snapshot.ghost.as_ref().leaders.iter().find(is_own);
-        own.is_some_and(|TermLeader { last, end, .. }| {
-            log.last().index == *end && (last.index < log.base().index || log.contains(*last))
-        })
+        let Some(TermLeader { last, end, .. }) = own else {
+            return Err(format!("{id} leads {term:?}, for which it was never elected.").into());
+        };
+        require!(
+            log.last().index == *end && (last.index < log.base().index || log.contains(*last)),
+            "{id} was elected with a log that ended at {last:?}, and has appended entries up to \
+             index {end:?}, but its log is {log:?}."
+        )
     })
 }
 
-fn leader_completeness<M: HasRaft, G: HasHistory<M>>(snapshot: &Snapshot<'_, M, G>) -> bool {
-    let mut leaders = running(snapshot).filter(|Running { volatile, .. }| is_leader(volatile));
-    leaders.all(|Running { durable, .. }| {
-        let mut committed = (1..).map(Index).zip(&snapshot.ghost.as_ref().committed);
-        committed.all(|(index, (entry, since))| {
+fn leader_completeness<M: HasRaft, G: HasHistory<M>>(
+    snapshot: &Snapshot<'_, M, G>,
+) -> Result<(), Evidence> {
+    for Running { id, durable, .. } in running(snapshot).filter(|node| is_leader(node.volatile)) {
+        for (index, (entry, since)) in (1..).map(Index).zip(&snapshot.ghost.as_ref().committed) {
             let term = entry.term;
-            durable.term < *since || has(durable, Position { term, index })
-        })
-    })
+            require!(
+                durable.term < *since || has(durable, Position { term, index }),
+                "{id} leads {:?} without the entry {entry:?} at index {index:?}, which was \
+                 committed in {since:?}.",
+                durable.term
+            )?;
+        }
+    }
+    Ok(())
 }
 
 /// True if a voter leads, and all running members have that leader's term, log and commit index.
@@ -342,25 +402,41 @@ pub(super) fn is_transferring(volatile: &Volatile) -> bool {
 pub(super) fn stores<M: HasRaft, G: HasHistory<M>>(
     snapshot: &Snapshot<'_, M, G>,
     clients_max: u32,
-) -> bool {
-    let store_at = |index| snapshot.ghost.as_ref().store(index, clients_max);
-    running(snapshot)
-        .all(|Running { volatile, .. }| store_at(volatile.commit).as_ref() == Some(&volatile.store))
+) -> Result<(), Evidence> {
+    running(snapshot).try_for_each(|Running { id, volatile, .. }| {
+        let (commit, store) = (volatile.commit, &volatile.store);
+        let due = committed_store(snapshot.ghost.as_ref(), id, commit, clients_max)?;
+        require!(
+            *store == due,
+            "{id} has the store {store:?}, but the committed entries up to index {commit:?} \
+             result in {due:?}."
+        )
+    })
 }
 
-/// True if any two nodes that could be elected now, given all logs, have majorities that intersect.
+/// The store that a node must have once it has applied the log up to `index`.
+pub(super) fn committed_store(
+    history: &History,
+    id: NodeId,
+    index: Index,
+    clients_max: u32,
+) -> Result<Store, Evidence> {
+    let store = history.store(index, clients_max);
+    store.ok_or_else(|| format!("{id} has applied index {index:?}, which is not committed.").into())
+}
+
+/// Any two nodes that could be elected now, given all logs, have majorities that intersect.
 ///
 /// This condition is stronger than "two leaders never decide independently", so a bug violates it
 /// sooner. A node with an outdated log is harmless if no majority of the membership that it knows
 /// would vote for it.
-pub(super) fn no_second_majority<M: HasRaft>(nodes: &[&NodeState<M>]) -> bool {
+pub(super) fn no_second_majority<M: HasRaft>(nodes: &[&NodeState<M>]) -> Result<(), Evidence> {
     let last = |node: &&NodeState<M>| node.durable().map(|durable| durable.log.last());
     let ends: Vec<_> = nodes
         .iter()
         .map(|node| last(node).unwrap_or_default())
         .collect();
-    let candidates = (0..).map(NodeId).zip(nodes).filter_map(|(id, node)| {
-        let state = node.up()?;
+    let candidates = up(nodes).filter_map(|(id, state)| {
         let volatile = M::raft(&state.volatile);
         let members = volatile.members.membership;
         let own = state.durable.log.last();
@@ -373,11 +449,20 @@ pub(super) fn no_second_majority<M: HasRaft>(nodes: &[&NodeState<M>]) -> bool {
         // With pre-votes even a learner may campaign. It does so after refusing its pre-vote to a
         // voter whose log is behind its own.
         let campaigns = may_campaign(id, volatile) || members.learners.contains(id);
-        (campaigns && members.is_quorum(voters)).then_some((members, voters))
+        (campaigns && members.is_quorum(voters)).then_some((id, (members, voters)))
     });
-    every_pair(&candidates.collect::<Vec<_>>(), |one, other| {
-        one.0 == other.0 || intersect(*one, *other)
-    })
+    every_pair(
+        &candidates.collect::<Vec<_>>(),
+        |(one, ours), (other, theirs)| {
+            require!(
+                ours.0 == theirs.0 || intersect(*ours, *theirs),
+                "{one} counts votes among the {:?}, and {other} among the {:?}. Both could be \
+             elected, with no voter in common.",
+                ours.0,
+                theirs.0
+            )
+        },
+    )
 }
 
 /// True if two candidates cannot win with disjoint quorums. Each candidate is given as its

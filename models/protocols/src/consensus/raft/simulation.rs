@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use quorate_checker::check;
 use quorate_checker::refinement::{Oracle, StateRef, Step};
 use quorate_protocols::consensus::raft::server::{Call, Event, Message, Server};
 use quorate_protocols::consensus::raft::{
@@ -13,9 +14,9 @@ use quorate_simulation::{
     Tolerance, ms,
 };
 
-use super::CountsStaleAcknowledgements;
 use super::abstraction::{Voters, reads, refinement};
 use super::deployed::message_fits;
+use super::stale_acknowledgement;
 use crate::common::prelude::*;
 use crate::common::workload::{self, KeyValues};
 
@@ -243,23 +244,13 @@ impl SystemUnderTest for SimulatedRaft {
     }
 
     fn bugs(&self) -> Vec<Bug<Server>> {
-        vec![
-            Bug::new(
-                "stale-acknowledgement",
-                "a leader counts an acknowledgement from an earlier term",
-                CountsStaleAcknowledgements,
-            ),
-            Bug::new(
-                "overwritten-members-kept",
-                "a node keeps using the members of an entry that a snapshot has overwritten",
-                KeepsOverwrittenMembers,
-            ),
-            Bug::new(
-                "applied-in-reverse",
-                "a node reports the entries that it applies in one step from the last to the first",
-                AppliesInReverse,
-            ),
-        ]
+        let bugs = [
+            stale_acknowledgement::bug(),
+            overwritten_members_kept(),
+            applied_in_reverse(),
+        ];
+        bugs.map(|bug| Bug::new(bug.name(), bug.about(), bug))
+            .into()
     }
 }
 
@@ -302,46 +293,32 @@ impl Oracle<Server> for AppliesInOrder {
 
 /// The store gets the entries in their order all the same, so no reply shows this bug. An
 /// application that follows the events would go wrong.
-#[derive(Clone, Copy, Debug)]
-struct AppliesInReverse;
-
-impl Mutation<Server> for AppliesInReverse {
-    fn modify_output(
-        &self,
-        _: &Server,
-        _: &State<Server>,
-        _: &mut State<Server>,
-        outputs: Vec<Output<Server>>,
-    ) -> Vec<Output<Server>> {
+fn applied_in_reverse() -> check::Bug<Server> {
+    check::Bug::<Server>::new(
+        "applied-in-reverse",
+        "a node reports the entries that it applies in one step from the last to the first",
+    )
+    .after_step(|node| {
         let is_applied =
-            |output: &Output<Server>| matches!(output, Output::Event(Event::Committed { .. }));
-        let (applied, others): (Vec<_>, Vec<_>) = outputs.into_iter().partition(is_applied);
-        others
-            .into_iter()
-            .chain(applied.into_iter().rev())
-            .collect()
-    }
+            |output: &mut Output<Server>| matches!(output, Output::Event(Event::Committed { .. }));
+        let applied: Vec<_> = node.outputs.extract_if(.., is_applied).collect();
+        node.outputs.extend(applied.into_iter().rev());
+    })
 }
 
 /// Compare openraft's issue 1808.
-#[derive(Clone, Copy, Debug)]
-struct KeepsOverwrittenMembers;
-
-impl Mutation<Server> for KeepsOverwrittenMembers {
-    fn modify_output(
-        &self,
-        _: &Server,
-        before: &State<Server>,
-        state: &mut State<Server>,
-        outputs: Vec<Output<Server>>,
-    ) -> Vec<Output<Server>> {
+fn overwritten_members_kept() -> check::Bug<Server> {
+    check::Bug::<Server>::new(
+        "overwritten-members-kept",
+        "a node keeps using the members of an entry that a snapshot has overwritten",
+    )
+    .after_step(|node| {
         let is_installation =
             |output: &Output<Server>| matches!(output, Output::Event(Event::Installed { .. }));
-        let old = before.volatile.raft.members;
-        let members = &mut state.volatile.raft.members;
-        if outputs.iter().any(is_installation) && old.index > members.index {
+        let old = node.before.volatile.raft.members;
+        let members = &mut node.state.volatile.raft.members;
+        if node.outputs.iter().any(is_installation) && old.index > members.index {
             *members = old;
         }
-        outputs
-    }
+    })
 }

@@ -1,25 +1,19 @@
 //! Snapshots (§7): the store equals the result of the committed entries, whether they were applied
 //! one by one or installed as a snapshot.
 
-use quorate_checker::check::{Check, SoundnessCheck};
-use quorate_checker::ghost::Ghost;
-use quorate_checker::model::kind;
-use quorate_checker::prefix::{N0, N1, client_calls, deliver, pattern};
-use quorate_checker::property::Property;
-use quorate_checker::scope::observed;
-use quorate_checker::variant::{Mutation, Variant};
-use quorate_machine::{Input, NodeId, NodeSet, Outbox, Output, State};
-use quorate_protocols::consensus::raft::{Flow, Message, Raft, Role, Snapshots};
+use quorate_checker::prefix::{N0, N1, N2, client_calls, deliver, pattern};
+use quorate_protocols::consensus::raft::{Message, Raft, Role, Snapshots};
 use quorate_protocols::values::kv::Records;
 
-use super::bugs::{buggy, buggy_serving};
+use super::bounds::{RaftBounds, one_term, pipelined, two_terms};
+use super::clients::Op::{Increment, Put, Retry};
 use super::history::History;
-use super::properties::{self, LINEARIZABLE, STORES, SURVIVES};
-use super::script::Op::{Increment, Put, Retry};
-use super::{
-    Cluster, FIGURE_8, INDIRECTLY, Member, Model, OVERWRITTEN, THREE, TWO_LEADERS, correct,
-    drop_obsolete, model, obsolete, symmetric,
-};
+use super::model::{drop_obsolete, model, reduced, serving, settings, with_one_leader};
+use super::prefixes::FIGURE_8;
+use super::properties::{self, HasHistory, STORES, SURVIVES};
+use super::{Member, Model};
+use crate::common::prelude::*;
+use crate::common::properties::LINEARIZABLE;
 
 const OUTLASTS: Property = Property {
     name: "the log outlasts a snapshot transfer",
@@ -27,57 +21,37 @@ const OUTLASTS: Property = Property {
 };
 const INSTALLED: &str = "a snapshot is installed";
 
-/// A cluster that takes a snapshot after each entry, and sends it one piece (a value or a session)
-/// at a time.
-pub(super) const COMPACTED: Cluster = Cluster {
-    snapshots: Snapshots::Every {
-        entries: 1,
-        kept: 0,
-        kept_max: 0,
-        pieces_max: 1,
-    },
-    ..THREE
-};
+/// A member takes a snapshot after each entry, and sends it one piece (a value or a session) at a
+/// time.
+pub(super) fn compacted(raft: &mut Raft) {
+    keeping(0)(raft);
+}
 
-const ONE_TERM: Cluster = Cluster {
-    terms: 1,
-    ..COMPACTED
-};
+/// As [`compacted`], but a leader keeps up to `kept_max` entries for a follower that catches up.
+fn keeping(kept_max: u32) -> impl Fn(&mut Raft) {
+    move |raft| {
+        raft.snapshots = Snapshots::Every {
+            entries: 1,
+            kept: 0,
+            kept_max,
+            pieces_max: 1,
+        };
+    }
+}
 
-const TWO_AND_CRASH: Cluster = Cluster {
-    members: 2,
-    crashes: 1,
-    ..COMPACTED
-};
-
-/// Adds [`STORES`] and [`INSTALLED`], for stores that remember at least `clients_max` clients.
-pub(super) fn with_stores<G: Ghost<Member> + AsRef<History>>(
-    model: Model<G>,
-    clients_max: u32,
-) -> Model<G> {
+/// Adds [`STORES`] and [`INSTALLED`].
+pub(super) fn with_stores<G: HasHistory<Member>>(model: Model<G>) -> Model<G> {
+    let clients_max = settings(&model).clients_max;
     model
-        .always(STORES, move |snapshot| {
-            properties::stores(snapshot, clients_max)
-        })
+        .always(STORES, move |state| properties::stores(state, clients_max))
         .sometimes(observed(INSTALLED), |seen| {
             seen.ghost.as_ref().has_installed
         })
 }
 
-/// Node 2 needs a snapshot, which is sent in three pipelined pieces, and may crash. Meanwhile the
-/// other nodes commit one more command.
-fn under_load(name: &str, kept_max: u32) -> Model {
-    let cluster = Cluster {
-        crashes: 1,
-        flow: Flow::Pipelined { messages_max: 2 },
-        snapshots: Snapshots::Every {
-            entries: 1,
-            kept: 0,
-            kept_max,
-            pieces_max: 1,
-        },
-        ..ONE_TERM
-    };
+/// Node 2 needs a snapshot, which is sent in three pipelined pieces. Meanwhile the other nodes
+/// commit one more command.
+fn under_load(bounds: &RaftBounds) -> Model {
     let commits = [
         client_calls(0, N0),
         deliver(
@@ -98,32 +72,13 @@ fn under_load(name: &str, kept_max: u32) -> Model {
             pattern!(Message::Appended { matching, .. } if matching.0 == 2),
         ),
     ];
-    let model = model(
-        name,
-        cluster,
-        &[&[Put("A")], &[Put("B"), Put("C")]],
-        &Variant::correct,
-    )
-    .contacts(NodeSet::first(1))
-    .without_crashes()
-    .crashes(NodeSet::from_iter([NodeId(2)]), 1)
-    .begins_after(
-        "n1 elects n0, and the two commit two puts, which n2 lacks",
-        &[&FIGURE_8[..3], &commits].concat(),
-    );
-    with_stores(drop_obsolete(model, cluster), u32::MAX)
-        .always(OUTLASTS, |snapshot| {
-            snapshot.running().all(|(_, state)| {
-                let Role::Leader(leader) = &state.volatile.role else {
-                    return true;
-                };
-                let mut sent = leader
-                    .progress
-                    .values()
-                    .flat_map(|progress| &progress.sending);
-                sent.all(|sending| state.durable.log.contains(sending.snapshot.position))
-            })
-        })
+    with_stores(drop_obsolete(model(bounds)))
+        .contacts(N0.into())
+        .begins_after(
+            "n1 elects n0, and the two commit two puts, which n2 lacks",
+            &[&FIGURE_8[..3], &commits].concat(),
+        )
+        .always(OUTLASTS, outlasts)
         .sometimes("the log waits for a follower", |snapshot| {
             snapshot
                 .durable_states()
@@ -137,131 +92,98 @@ fn under_load(name: &str, kept_max: u32) -> Model {
         })
 }
 
-pub(super) fn models() -> Vec<Check> {
-    vec![
-        Check::holds(|| {
-            with_stores(
-                correct("snapshots", COMPACTED, &[&[Put("A"), Put("B")]]),
-                u32::MAX,
-            )
-            .describe(
-                "three members, two terms; two commands, a snapshot after each, sent in pieces",
-            )
-        }),
-        Check::holds(|| {
-            under_load("snapshot-under-load", 8)
-                .except(TWO_LEADERS)
-                .except(OVERWRITTEN)
-                .except(INDIRECTLY)
-                .never(kind!(deliver Message::Vote))
-                .describe(
-                    "three members; one receives a pipelined snapshot and may crash, while the \
-                     others commit",
-                )
-        }),
-    ]
+fn outlasts(state: &Snapshot<'_, Member, History>) -> Result<(), Evidence> {
+    for (id, node) in state.running() {
+        let Role::Leader(leader) = &node.volatile.role else {
+            continue;
+        };
+        let log = &node.durable.log;
+        for (follower, progress) in &leader.progress {
+            if let Some(sending) = &progress.sending {
+                let position = sending.snapshot.position;
+                require!(
+                    log.contains(position),
+                    "{id} sends {follower} the snapshot up to {position:?}, but has compacted its \
+                     log up to {:?}.",
+                    log.base()
+                )?;
+            }
+        }
+    }
+    Ok(())
 }
 
-pub(super) fn bugs() -> Vec<Check> {
-    vec![
-        Check::violates(LINEARIZABLE, || {
-            let bug = Bug::SnapshotForgetsSessions;
-            buggy_serving(
-                bug,
-                "snapshot-forgets-sessions",
-                TWO_AND_CRASH,
-                &[&[Increment, Retry]],
-            )
-            .describe("a snapshot has the values and not the sessions")
-        }),
-        Check::violates(OUTLASTS, || {
-            under_load("compacts-during-transfer", 0)
-                .compared_with(under_load("", 8))
-                .describe(
-                    "a leader compacts the entries after a snapshot that it is sending, so that \
-                 another must follow",
-                )
-        }),
-        Check::violates(SURVIVES, || {
-            let model = buggy(
-                Bug::KeepsTheLog,
-                "keeps-the-log",
-                COMPACTED,
-                &[&[Put("A"), Put("B")]],
-            );
-            drop_obsolete(model, COMPACTED)
-                .describe("a follower that installs a snapshot keeps its log, whatever is in it")
-        }),
-        Check::violates(SURVIVES, || {
-            let bug = Bug::CompactedIsAConflict;
-            buggy(
-                bug,
-                "compacted-is-a-conflict",
-                ONE_TERM,
-                &[&[Put("A"), Put("B")]],
-            )
-            .describe("a follower that has compacted the previous entry deletes its log")
-        }),
-    ]
-}
-
-pub(super) fn soundness_checks() -> Vec<SoundnessCheck> {
-    let crash = Cluster {
-        terms: 1,
-        ..TWO_AND_CRASH
+pub(super) fn add(suite: &mut Suite) {
+    let two_puts = |bounds: RaftBounds| bounds.set(compacted).client([Put("A"), Put("B")]);
+    let one_put = |count| one_term(count).set(compacted).client([Put("A")]);
+    let lagging = || {
+        let cluster = one_term(3).set(pipelined).set(keeping(8)).crashes_of(N2, 1);
+        cluster.client([Put("A")]).client([Put("B"), Put("C")])
     };
-    vec![
-        obsolete("obsolete with snapshots", ONE_TERM, &[&[Put("A")]]),
-        obsolete("obsolete with snapshots and a crash", crash, &[&[Put("A")]]),
-        symmetric("symmetric with snapshots", ONE_TERM, &[&[Put("A")]]),
-    ]
-}
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Bug {
-    SnapshotForgetsSessions,
-    KeepsTheLog,
-    CompactedIsAConflict,
-}
+    let mut table = suite.table(|bounds| reduced(model(bounds)));
+    let (obsolete, symmetry) = (SoundnessCheck::obsolete, SoundnessCheck::symmetric);
+    table
+        .holds("snapshots", two_puts(two_terms(3)))
+        .with(with_stores);
+    table.sound(obsolete, "obsolete with snapshots", one_put(3));
+    let crashing = one_put(2).crashes(1);
+    table.sound(obsolete, "obsolete with snapshots and a crash", crashing);
+    table.sound(symmetry, "symmetric with snapshots", one_put(3));
+    suite
+        .table(under_load)
+        .holds("snapshot-under-load", lagging())
+        .about("n2 receives a snapshot while the others commit")
+        .with(|model| with_one_leader(model).never(kind!(deliver Message::Vote)));
 
-impl Mutation<Raft> for Bug {
-    fn modify_input(
-        &self,
-        _: &Raft,
-        state: &mut State<Raft>,
-        input: Input<Raft>,
-        _: &mut Outbox<Raft>,
-    ) -> Option<Input<Raft>> {
-        if let Input::Message { message, .. } = &input
-            && let Message::AppendEntries { previous, .. } = message
-            && *self == Self::CompactedIsAConflict
-            && previous.index < state.durable.log.base().index
-        {
-            state.durable.log.truncate(previous.index);
-        }
-        Some(input)
-    }
-
-    fn modify_output(
-        &self,
-        _: &Raft,
-        before: &State<Raft>,
-        state: &mut State<Raft>,
-        outputs: Vec<Output<Raft>>,
-    ) -> Vec<Output<Raft>> {
-        match self {
-            Self::SnapshotForgetsSessions => {
-                state.durable.snapshot.store.sessions = Records::default();
+    let retrying = two_terms(2).set(compacted).client([Increment, Retry]);
+    suite
+        .table(serving)
+        .bug(
+            "snapshot-forgets-sessions",
+            "a snapshot has the values and not the sessions",
+        )
+        .changes("snapshot::compact")
+        .after_step(|node| node.state.durable.snapshot.store.sessions = Records::default())
+        .breaks(LINEARIZABLE, retrying.crashes(1));
+    suite
+        .table(under_load)
+        .bug(
+            "compacts-during-transfer",
+            "a leader compacts the entries after a snapshot that it is sending, so that another \
+             must follow",
+        )
+        .changes("snapshot::compact")
+        .set(keeping(0))
+        .breaks(OUTLASTS, lagging());
+    let mut table = suite.table(model);
+    table
+        .bug(
+            "keeps-the-log",
+            "a follower that installs a snapshot keeps its log, whatever is in it",
+        )
+        .changes("snapshot::install")
+        .after_step(|node| {
+            let (log, base) = (&node.before.durable.log, node.state.durable.log.base());
+            if log.base() < base && !log.contains(base) {
+                node.state.durable.log = log.clone();
             }
-            Self::KeepsTheLog => {
-                let log = &before.durable.log;
-                let base = state.durable.log.base();
-                if log.base() < base && !log.contains(base) {
-                    state.durable.log = log.clone();
-                }
+        })
+        .breaks(SURVIVES, two_puts(two_terms(3)))
+        .with(drop_obsolete);
+    table
+        .bug(
+            "compacted-is-a-conflict",
+            "a follower that has compacted the previous entry deletes its log",
+        )
+        .changes("snapshot::skip_compacted")
+        .on_message(|node, _, message| {
+            let log = &mut node.state.durable.log;
+            if let Message::AppendEntries { previous, .. } = message
+                && previous.index < log.base().index
+            {
+                log.truncate(previous.index);
             }
-            Self::CompactedIsAConflict => {}
-        }
-        outputs
-    }
+        })
+        .breaks(SURVIVES, two_puts(one_term(3)));
 }

@@ -13,33 +13,24 @@
 //! message binds the node to nothing until it votes or acknowledges entries in that term, and those
 //! messages wait for the disk. Refusals of votes are not sent at all.
 
-use std::fmt::{self, Debug};
-use std::ops::Range;
-use std::time::Duration;
+use std::fmt::Debug;
 
-use quorate_checker::check::Check;
-use quorate_checker::model::ClusterModel;
+use quorate_checker::prefix::N2;
 use quorate_checker::refinement::{Contains, StateRef};
-use quorate_checker::scope::{observed, of_nodes};
-use quorate_checker::state::NodeState;
-use quorate_checker::variant::Variant;
 use quorate_machine::protocol::Answer;
-use quorate_machine::{CallId, Machine, NodeId, NodeSet, Outbox, Output, State};
+use quorate_papers_models::raft_paper::properties::ELECTION_SAFETY;
 use quorate_protocols::consensus::raft::{Call, Durable, Event, Message, Raft, Timer, Volatile};
-use serde::{Deserialize, Serialize};
 
+use super::Member;
 use super::abstraction::{Voters, refinement};
+use super::bounds::{RaftBounds, in_turn, member, no_ops, one_term, two_terms};
+use super::clients::Op::Put;
+use super::clients::{each_script, is_new_reply};
 use super::history::History;
-use super::properties::{
-    ELECTION_SAFETY, OWN_TERM, Running, STATE_MACHINE_SAFETY, SURVIVES, has_converged,
-    is_on_quorum, is_unviolated,
-};
-use super::script::Op::Put;
-use super::script::Script;
+use super::model::{COMMITTED, recovering};
+use super::properties::{Running, SURVIVES, has_converged, on_quorum, up, with_safety_of_events};
 use super::state_view::of_member_with_disk;
-use super::{
-    COMMITTED, Candidates, Cluster, Member, NO_OPS, ONE_TERM, PAIR, calls, is_new_reply, recovering,
-};
+use crate::common::prelude::*;
 
 const LAGS: &str = "a disk lags behind, and an entry is committed";
 
@@ -241,70 +232,55 @@ impl Contains<Raft> for WriteBehind {
     }
 }
 
-/// True if every entry that a running node knows to be committed is on a majority of disks. Copies
-/// that are only in memory do not count.
-fn survives(nodes: &[&NodeState<WriteBehind>], first: NodeSet) -> bool {
-    let disks: Vec<_> = nodes.iter().map(|node| node.durable()).collect();
-    let mut running = nodes.iter().filter_map(|node| node.up());
-    running.all(|state| {
-        let WriteBehindVolatile { volatile, durable } = &state.volatile;
-        is_on_quorum(&disks, first, durable, volatile.commit)
-    })
+impl WriteBehindVolatile {
+    /// The member as it sees itself.
+    fn of(&self, id: NodeId) -> Running<'_> {
+        let Self { volatile, durable } = self;
+        Running {
+            id,
+            durable,
+            volatile,
+        }
+    }
 }
 
-/// A model in which the last member writes behind. Only that member may crash, since a lagging disk
-/// matters only in a crash.
-fn model(
-    early: Early,
-    name: &str,
-    cluster: Cluster,
-    clients: &[Script],
-) -> ClusterModel<WriteBehind, History> {
-    let first = NodeSet::first(cluster.members);
-    let last = first.iter().last();
-    let machines = first
-        .iter()
-        .zip(cluster.machines(&Variant::correct))
-        .map(|(me, member)| WriteBehind {
-            member,
-            early: if Some(me) == last {
-                early
-            } else {
-                Early::Nothing
-            },
-        });
-    let model =
-        ClusterModel::new(name, machines.collect(), History::default()).state_view(|node| {
+/// Every entry that a running node knows to be committed is on a majority of disks. Copies that are
+/// only in memory do not count.
+fn survives(nodes: &[&NodeState<WriteBehind>], first: NodeSet) -> Result<(), Evidence> {
+    up(nodes).try_for_each(|(id, state)| on_quorum(nodes, first, &state.volatile.of(id)))
+}
+
+/// A model in which the last member writes behind. Only that member needs to crash, since a lagging
+/// disk matters only in a crash.
+fn model(early: Early, bounds: &RaftBounds) -> ClusterModel<WriteBehind, History> {
+    let all = bounds.all();
+    let machine = |me| WriteBehind {
+        member: member(bounds, me),
+        early: if all.iter().last() == Some(me) {
+            early
+        } else {
+            Early::Nothing
+        },
+    };
+    let model = bounds
+        .model(History::default(), machine, each_script())
+        .state_view(|node| {
             let memory = node.volatile.map_or(node.durable, |memory| &memory.durable);
             of_member_with_disk(
                 memory,
                 node.durable,
                 node.volatile.map(|memory| &memory.volatile),
             )
-        });
+        })
+        .refines(refinement::<Raft>(Voters::Fixed));
     let model = recovering(
-        model.refines(refinement::<Raft>(Voters::Fixed)),
+        model,
         false,
-        |snapshot| {
-            has_converged(snapshot.running().map(|(id, state)| Running {
-                id,
-                durable: &state.volatile.durable,
-                volatile: &state.volatile.volatile,
-            }))
-        },
+        |state| has_converged(state.running().map(|(id, node)| node.volatile.of(id))),
         is_new_reply,
     );
-    let clients = (0..).zip(clients);
-    clients
-        .fold(model, |model, (id, script)| model.client(calls(id, script)))
-        .crashes(NodeSet::from_iter(last), cluster.crashes)
-        .always(observed(ELECTION_SAFETY), is_unviolated(ELECTION_SAFETY))
-        .always(
-            observed(STATE_MACHINE_SAFETY),
-            is_unviolated(STATE_MACHINE_SAFETY),
-        )
-        .always(observed(OWN_TERM), is_unviolated(OWN_TERM))
-        .always(of_nodes(SURVIVES), move |nodes| survives(nodes, first))
+    with_safety_of_events(model)
+        .always(of_nodes(SURVIVES), move |nodes| survives(nodes, all))
         .sometimes(observed(COMMITTED), |seen| !seen.ghost.committed.is_empty())
         .sometimes(LAGS, |snapshot| {
             let mut running = snapshot.running();
@@ -313,34 +289,24 @@ fn model(
         })
 }
 
-pub(super) fn models() -> Vec<Check> {
-    vec![Check::holds_by_subsumption(|| {
-        let cluster = Cluster {
-            crashes: 1,
-            candidates: Candidates::InTurn,
-            ..NO_OPS
-        };
-        model(Early::Refusals, "refusal-before-flush", cluster, &[]).describe(
-            "three members, two terms begun with no-ops; one, which may crash, refuses before it \
-             writes",
-        )
-    })]
-}
+pub(super) fn add(suite: &mut Suite) {
+    let two_leaders = two_terms(3).limit(in_turn).set(no_ops);
+    suite
+        .table(|bounds| model(Early::Refusals, bounds))
+        .holds("refusal-before-flush", two_leaders.crashes_of(N2, 1))
+        .about("n2 refuses before it writes")
+        .by_subsumption();
 
-pub(super) fn bugs() -> Vec<Check> {
-    vec![
-        Check::violates(ELECTION_SAFETY, || {
-            let cluster = Cluster {
-                crashes: 1,
-                ..ONE_TERM
-            };
-            model(Early::Votes, "vote-before-flush", cluster, &[])
-                .describe("a vote is sent before the disk has it")
-        }),
-        Check::violates(SURVIVES, || {
-            let early = Early::Acknowledgements;
-            model(early, "ack-before-flush", PAIR, &[&[Put("A")]])
-                .describe("entries are acknowledged before the disk has them")
-        }),
-    ]
+    // Raft assumes that these messages wait for the disk.
+    suite
+        .table(|bounds| model(Early::Votes, bounds))
+        .bug("vote-before-flush", "a vote is sent before the disk has it")
+        .breaks(ELECTION_SAFETY, one_term(3).crashes_of(N2, 1));
+    suite
+        .table(|bounds| model(Early::Acknowledgements, bounds))
+        .bug(
+            "ack-before-flush",
+            "entries are acknowledged before the disk has them",
+        )
+        .breaks(SURVIVES, one_term(2).client([Put("A")]));
 }

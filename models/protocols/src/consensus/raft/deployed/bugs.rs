@@ -3,444 +3,511 @@
 //!
 //! Their names begin with `server-`, since they need a whole [`Server`] and not Raft alone.
 
-use quorate_checker::check::Check;
-use quorate_checker::property::Property;
-use quorate_checker::variant::Mutation;
-use quorate_machine::{Input, Map, NodeSet, Outbox, Output, State};
+use quorate_machine::handle;
 use quorate_protocols::consensus::raft::server::{Call, Event, Message, Server, Timer};
-use quorate_protocols::consensus::raft::{self, Leadership, MemberChange, Reply, Role, unchecked};
+use quorate_protocols::consensus::raft::{
+    self, Flow, Leader, Leadership, MemberChange, Reply, Role, unchecked,
+};
 
+use super::super::bugs::{is_timeout_now, sends};
 use super::super::properties::A_LEADER_COMMITS;
 use super::handover::HANDS_OVER;
 use super::history::ANSWERS;
 use super::invalid_messages::IGNORED;
 use super::liveness::{CATCHES_UP, PROMPT, STAYS, STEPS_DOWN};
+use super::model;
 use super::models::{
-    Builder, backing_off, by_size, by_window, dead_voter, growing, lagging, lagging_with_window,
-    partition_while_writing, promoting, promoting_under_writes, quorum_checks,
-    without_quorum_checks,
+    backoff, by_size, by_window, dead_voter, deposed_leader, for_backoff, for_dead_voter,
+    for_deposed_leader, for_forwarded_put, for_growing, for_lagging, for_lagging_with_window,
+    for_promotion, for_quorum_checks, for_sizes, for_steady_writes, for_window, forwarded_put,
+    growing, lagging, lagging_with_window, promotion, quorum_checks, steady_writes,
 };
-use super::partitions::{FREED, SERVES, STAYS_ALIVE};
+use super::partitions::{FREED, STAYS_ALIVE};
 use super::promotion::{FALLS_BEHIND, KEEPS_PACE};
 use super::properties::{BOUNDED, MESSAGES, ONE_ENTRY, SNAPSHOTS};
 use super::refused_requests::REFUSALS;
 use super::slow_networks::{GROWS, WINDOW};
-use crate::common::prelude::{name_of, with};
+use crate::common::prelude::*;
+use crate::common::properties::SERVES_WHILE_PARTITION;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Bug {
-    AnswersChangeAtOnce,
-    SnapshotWithoutMembers,
-    IgnoresSnapshotBytes,
-    NeverBoundsLog,
-    IgnoresBatchBytes,
-    RemovesLastVoter,
-    TrustsStrangers,
-    NeverStepsDown,
-    EndlessGrace,
-    HearsNobody,
-    TransfersByHeartbeat,
-    OneChunkPerHeartbeat,
-    IgnoresTermOfPreVote,
-    LearnerNeverCampaigns,
-    ForgetsForwardedCalls,
-    ChangesWithoutPoll,
-    CountsEarlierAnswers,
-    WaitsForDeadTransferee,
-    HandsOverBlindly,
-    DeafLeaderStays,
-    KeepsUnansweredCalls,
-    IgnoresWindow,
-    RecordsNoBytes,
-    IgnoresWindowOfChunks,
-    NeverResendsChunks,
-    FixedElectionTimeout,
-    PromotesOnlyWhenLevel,
-    CaughtUpForever,
+pub(super) fn add(suite: &mut Suite) {
+    of_members_and_sizes(suite);
+    of_quorum_checks(suite);
+    of_progress(suite);
+    of_lasting_faults(suite);
+    of_slow_networks(suite);
+    of_promotion(suite);
 }
 
-/// A check that `bug` violates `property` in `model`.
-#[track_caller]
-fn seeded(bug: Bug, model: Builder, property: Property, description: &'static str) -> Check {
-    Check::violates(property, move || {
-        model(&format!("server-{}", name_of(bug)), &with(bug)).describe(description)
-    })
-}
-
-#[expect(clippy::too_many_lines, reason = "a list of checks")]
-pub(super) fn bugs() -> Vec<Check> {
-    vec![
-        seeded(
-            Bug::AnswersChangeAtOnce,
-            growing,
-            ANSWERS,
+fn of_members_and_sizes(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    table
+        .bug(
+            "server-answers-change-at-once",
             "a leader answers a change of the members before the change is committed",
-        ),
-        seeded(
-            Bug::SnapshotWithoutMembers,
-            growing,
-            SNAPSHOTS,
+        )
+        .changes("server::poll::on_change")
+        .on_call(|node, call| {
+            if let Call::Members { call_id, .. } = *call {
+                let reply = Reply::Done;
+                node.out.emit(Event::Replied { call_id, reply });
+            }
+        })
+        .breaks(ANSWERS, growing())
+        .with(for_growing);
+    table
+        .bug(
+            "server-snapshot-without-members",
             "a node installs a snapshot, and keeps the members that it had before",
-        ),
-        seeded(
-            Bug::IgnoresSnapshotBytes,
-            by_size,
-            BOUNDED,
+        )
+        .changes("snapshot::install")
+        .after_step(|node| {
+            let mut outputs = node.outputs.iter();
+            if outputs.any(|output| matches!(output, Output::Event(Event::Installed { .. }))) {
+                node.state.volatile.raft.members = node.before.volatile.raft.members;
+            }
+        })
+        .breaks(SNAPSHOTS, growing())
+        .with(for_growing);
+    table
+        .bug(
+            "server-ignores-snapshot-bytes",
             "snapshots are due by the number of entries only, however large the entries are",
-        ),
-        seeded(
-            Bug::NeverBoundsLog,
-            by_size,
-            BOUNDED,
+        )
+        .changes("server::run")
+        .on_input(|node, input| {
+            handle_with(node, input, |server| server.snapshot_bytes = usize::MAX)
+        })
+        .breaks(BOUNDED, by_size())
+        .with(for_sizes);
+    table
+        .bug(
+            "server-never-bounds-log",
             "the entries that the log keeps from before its snapshot are limited by number only",
-        ),
-        seeded(
-            Bug::IgnoresBatchBytes,
-            by_size,
-            MESSAGES,
+        )
+        .changes("server::bound_log")
+        .on_input(|node, input| {
+            handle_with(node, input, |server| server.kept_bytes_max = usize::MAX)
+        })
+        .breaks(BOUNDED, by_size())
+        .with(for_sizes);
+    table
+        .bug(
+            "server-ignores-batch-bytes",
             "a message is limited by its number of entries or pieces only",
-        ),
-        seeded(
-            Bug::RemovesLastVoter,
-            growing,
-            REFUSALS,
+        )
+        .changes("replication::send_append")
+        .on_input(|node, input| {
+            handle_with(node, input, |server| server.raft.batch_bytes_max = u32::MAX)
+        })
+        .breaks(MESSAGES, by_size())
+        .with(for_sizes);
+    table
+        .bug(
+            "server-removes-last-voter",
             "the last voter can be removed, after which nobody can ever lead",
-        ),
-        seeded(
-            Bug::TrustsStrangers,
-            growing,
-            IGNORED,
+        )
+        .changes("membership::after")
+        .on_call(|node, call| {
+            let raft = &mut node.state.volatile.raft;
+            if let Call::Members { change, .. } = *call
+                && let Role::Leader(_) = raft.role
+                && change == MemberChange::Remove(node.machine.raft.me)
+                && raft.members.membership.voters.len() == 1
+            {
+                raft.members.membership.voters = NodeSet::EMPTY;
+                return Handling::Ignore;
+            }
+            Handling::Pass
+        })
+        .breaks(REFUSALS, growing())
+        .with(for_growing);
+    table
+        .bug(
+            "server-trusts-strangers",
             "a member follows a leader that is neither a member nor a spare",
-        ),
-        seeded(
-            Bug::NeverStepsDown,
-            quorum_checks,
-            STEPS_DOWN,
-            "every quorum check passes",
-        ),
-        seeded(
-            Bug::EndlessGrace,
-            backing_off,
-            STEPS_DOWN,
-            "a leader that was elected with a longer timeout may fail any number of quorum checks",
-        ),
-        seeded(
-            Bug::HearsNobody,
-            quorum_checks,
-            STAYS,
-            "no answer counts for the quorum check, so a healthy leader steps down",
-        ),
-        seeded(
-            Bug::TransfersByHeartbeat,
-            growing,
-            PROMPT,
-            "a leader asks the transferee to campaign only with its next heartbeat",
-        ),
-        seeded(
-            Bug::OneChunkPerHeartbeat,
-            lagging,
-            CATCHES_UP,
-            "a leader sends the next chunk of a snapshot only with its next heartbeat",
-        ),
-        seeded(
-            Bug::IgnoresTermOfPreVote,
-            without_quorum_checks,
-            A_LEADER_COMMITS,
-            "without quorum checks, a deposed leader refuses the pre-votes of a member that it \
-             has removed, and never learns its term",
-        ),
-        seeded(
-            Bug::LearnerNeverCampaigns,
-            promoting,
-            A_LEADER_COMMITS,
-            "a learner has a later entry than the voter that has appended its promotion, and \
-             neither votes nor campaigns",
-        ),
-        seeded(
-            Bug::ForgetsForwardedCalls,
-            partition_while_writing,
-            ONE_ENTRY,
-            "a leader appends a forwarded command each time that it arrives",
-        ),
-        seeded(
-            Bug::ChangesWithoutPoll,
-            dead_voter,
-            STAYS_ALIVE,
-            "a leader removes a live voter while another is dead (etcd issue 6420)",
-        ),
-        seeded(
-            Bug::CountsEarlierAnswers,
-            dead_voter,
-            STAYS_ALIVE,
-            "a voter counts as alive for a change if it has answered since the last quorum check",
-        ),
-        seeded(
-            Bug::WaitsForDeadTransferee,
-            dead_voter,
-            STAYS_ALIVE,
-            "a leader never gives up a transfer, and takes no command meanwhile",
-        ),
-        seeded(
-            Bug::HandsOverBlindly,
-            dead_voter,
-            HANDS_OVER,
-            "a leader that stops chooses the longest log, even that of a voter that has died",
-        ),
-        seeded(
-            Bug::DeafLeaderStays,
-            partition_while_writing,
-            SERVES,
-            "a leader that receives nothing keeps sending heartbeats, so nobody else is elected",
-        ),
-        seeded(
-            Bug::KeepsUnansweredCalls,
-            partition_while_writing,
-            FREED,
-            "a member that reaches no leader keeps its calls forever",
-        ),
-        seeded(
-            Bug::IgnoresWindow,
-            by_window,
-            WINDOW,
-            "the entries in flight are limited by the number of their messages only",
-        ),
-        seeded(
-            Bug::RecordsNoBytes,
-            by_window,
-            WINDOW,
-            "a leader records each message in flight as empty, so its window never fills",
-        ),
-        seeded(
-            Bug::IgnoresWindowOfChunks,
-            lagging_with_window,
-            WINDOW,
-            "the chunks in flight are limited by their number only",
-        ),
-        seeded(
-            Bug::NeverResendsChunks,
-            lagging_with_window,
-            A_LEADER_COMMITS,
-            "a leader with a window takes a lost chunk to be under way forever",
-        ),
-        seeded(
-            Bug::FixedElectionTimeout,
-            backing_off,
-            GROWS,
-            "the election timeout stays the same, however many elections fail",
-        ),
-        seeded(
-            Bug::PromotesOnlyWhenLevel,
-            promoting_under_writes,
-            KEEPS_PACE,
-            "a learner is promoted only at a moment when it has every committed entry",
-        ),
-        seeded(
-            Bug::CaughtUpForever,
-            promoting_under_writes,
-            FALLS_BEHIND,
-            "a learner that has once caught up can be promoted at any later time",
-        ),
-    ]
+        )
+        .changes("membership::is_peer")
+        .on_input(|node, input| {
+            handle_with(node, input, |server| {
+                server.raft.spares = NodeSet::first(64);
+            })
+        })
+        .breaks(IGNORED, growing())
+        .with(for_growing);
 }
 
-impl Bug {
-    /// Changes what a leader counts at its quorum checks: the checks that it may still fail, and
-    /// the rounds by which it decides whether its learners have caught up.
-    fn change_counts(self, state: &mut State<Server>, input: &Input<Server>) {
-        let volatile = &mut state.volatile.raft;
-        let Role::Leader(leader) = &mut volatile.role else {
-            return;
-        };
-        let is_check = matches!(input, Input::Timer(Timer::Raft(raft::Timer::Quorum)));
-        if self == Self::EndlessGrace && is_check && leader.grace_checks > 0 {
-            leader.grace_checks += 1;
-        }
-        for learner in volatile.members.membership.learners {
-            let Some(progress) = leader.progress.get_mut(&learner) else {
-                continue;
-            };
-            match (self, input, &mut progress.catch_up) {
-                (Self::PromotesOnlyWhenLevel, Input::Call(Call::Members { .. }), Some(round)) => {
-                    round.target = volatile.commit;
-                    round.has_kept_pace = false;
-                }
-                (Self::CaughtUpForever, Input::Timer(_), Some(round)) if round.has_kept_pace => {
-                    round.target = progress.matching;
-                }
-                _ => {}
+fn of_quorum_checks(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    table
+        .bug("server-never-steps-down", "every quorum check passes")
+        .changes("quorum_check::on_quorum_check")
+        .on_input(|node, _| {
+            let voters = node.state.volatile.raft.members.membership.voters;
+            if let Some(leader) = leader(node.state) {
+                leader.heard = voters;
             }
-        }
-    }
+        })
+        .breaks(STEPS_DOWN, quorum_checks())
+        .with(for_quorum_checks);
+    table
+        .bug(
+            "server-endless-grace",
+            "a leader that was elected with a longer timeout may fail any number of quorum checks",
+        )
+        .changes("quorum_check::on_quorum_check")
+        .on_timer(|node, timer| {
+            if *timer == Timer::Raft(raft::Timer::Quorum)
+                && let Some(leader) = leader(node.state)
+                && leader.grace_checks > 0
+            {
+                leader.grace_checks += 1;
+            }
+        })
+        .breaks(STEPS_DOWN, backoff())
+        .with(for_backoff);
+    table
+        .bug(
+            "server-hears-nobody",
+            "no answer counts for the quorum check, so a healthy leader steps down",
+        )
+        .changes("quorum_check::note_contact")
+        .on_input(|node, _| {
+            if let Some(leader) = leader(node.state) {
+                leader.heard = NodeSet::EMPTY;
+            }
+        })
+        .breaks(STAYS, quorum_checks())
+        .with(for_quorum_checks);
+}
 
-    /// The settings with which the buggy member handles an input.
-    fn settings(self, correct: &Server, input: &Input<Server>) -> Server {
-        let mut server = correct.clone();
-        match (self, input) {
-            (Self::IgnoresSnapshotBytes, _) => server.snapshot_bytes = usize::MAX,
-            (Self::NeverBoundsLog, _) => server.kept_bytes_max = usize::MAX,
-            (Self::IgnoresBatchBytes, _) => server.raft.batch_bytes_max = u32::MAX,
-            (Self::IgnoresWindow, _)
-            | (
-                Self::IgnoresWindowOfChunks,
+fn of_progress(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    table
+        .bug(
+            "server-transfers-by-heartbeat",
+            "a leader asks the transferee to campaign only with its next heartbeat",
+        )
+        .changes("transfer::continue_transfer")
+        .after_step(|node| {
+            let heartbeat = Output::SetTimer(Timer::Raft(raft::Timer::Heartbeat));
+            if !node.outputs.contains(&heartbeat) {
+                node.outputs.retain(|output| !sends(output, is_timeout_now));
+            }
+        })
+        .breaks(PROMPT, growing())
+        .with(for_growing);
+    table
+        .bug(
+            "server-one-chunk-per-heartbeat",
+            "a leader sends the next chunk of a snapshot only with its next heartbeat",
+        )
+        .changes("snapshot::on_received")
+        .on_input(|node, input| {
+            let mut server = node.machine.clone();
+            server.raft.flow = Flow::StopAndWait;
+            let is_delayed = matches!(
+                input,
                 Input::Message {
                     message: Message::Received { .. },
                     ..
-                },
-            ) => server.raft.window_bytes_max = 1 << 20,
-            (Self::NeverResendsChunks, _) => server.raft.timeouts.snapshot_resend_ms = u32::MAX,
-            (Self::FixedElectionTimeout, _) => server.raft.election_doublings_max = 0,
-            (Self::TrustsStrangers, _) => server.raft.spares = NodeSet::first(64),
-            (Self::OneChunkPerHeartbeat, _) => {
-                server.raft.flow = raft::Flow::StopAndWait;
-            }
-            (
-                Self::IgnoresTermOfPreVote,
-                Input::Message {
-                    message: Message::RequestPreVote { .. },
-                    ..
-                },
-            ) => server.raft.leadership = Leadership::CheckQuorum,
-            _ => {}
-        }
-        server
-    }
-}
-
-/// Handles a client request to change the members, as if the nodes in `presumed_alive` had already
-/// answered the poll by which the leader checks that the new voters are alive.
-fn change_presuming(
-    server: &Server,
-    state: &mut State<Server>,
-    call: Input<Server>,
-    presumed_alive: NodeSet,
-    out: &mut Outbox<Server>,
-) {
-    quorate_machine::handle(server, state, call, out);
-    if let Some(poll) = &mut state.volatile.poll {
-        poll.answered = poll.answered.union(presumed_alive);
-        // The write timer has nothing to write here, but handling it ends a poll that is complete.
-        quorate_machine::handle(server, state, Input::Timer(Timer::Write), out);
-    }
-}
-
-impl Mutation<Server> for Bug {
-    fn modify_input(
-        &self,
-        correct: &Server,
-        state: &mut State<Server>,
-        input: Input<Server>,
-        out: &mut Outbox<Server>,
-    ) -> Option<Input<Server>> {
-        let server = self.settings(correct, &input);
-        if server != *correct {
-            let is_delayed = *self == Self::OneChunkPerHeartbeat
-                && matches!(
-                    &input,
-                    Input::Message {
-                        message: Message::Received { .. },
-                        ..
-                    }
-                );
+                }
+            );
             let mut lost = Outbox::default();
-            let out = if is_delayed { &mut lost } else { out };
-            quorate_machine::handle(&server, state, input, out);
-            return None;
-        }
-        if *self == Self::ForgetsForwardedCalls {
-            state.volatile.origins = Map::new();
-        }
-        self.change_counts(state, &input);
-        let volatile = &mut state.volatile.raft;
-        let members = volatile.members.membership;
-        match (self, &input, &mut volatile.role) {
-            (Self::HandsOverBlindly, Input::Timer(Timer::Stop), _) => {
-                if let Some(handover) = &mut state.volatile.handover {
-                    handover.answered = members.voters;
-                }
+            let out = if is_delayed {
+                &mut lost
+            } else {
+                &mut *node.out
+            };
+            handle(&server, node.state, input.clone(), out);
+            Handling::Ignore
+        })
+        .breaks(CATCHES_UP, lagging())
+        .with(for_lagging);
+    table
+        .bug(
+            "server-ignores-term-of-pre-vote",
+            "without quorum checks, a deposed leader refuses the pre-votes of a member that it \
+             has removed, and never learns its term",
+        )
+        .changes("pre_vote::on_request_pre_vote")
+        .on_input(|node, input| {
+            if let Input::Message { message, .. } = input
+                && let Message::RequestPreVote { .. } = message
+            {
+                return handle_with(node, input, |server| {
+                    server.raft.leadership = Leadership::CheckQuorum;
+                });
             }
-            (Self::NeverStepsDown, _, Role::Leader(leader)) => leader.heard = members.voters,
-            (Self::DeafLeaderStays, Input::Timer(timer @ Timer::Raft(raft::Timer::Quorum)), _)
-            | (
-                Self::WaitsForDeadTransferee,
-                Input::Timer(timer @ Timer::Raft(raft::Timer::Transfer)),
-                _,
-            )
-            | (Self::KeepsUnansweredCalls, Input::Timer(timer @ Timer::GiveUp(_)), _) => {
-                out.set_timer(*timer);
-                return None;
-            }
-            (
-                Self::ChangesWithoutPoll | Self::CountsEarlierAnswers,
-                Input::Call(Call::Members { .. }),
-                Role::Leader(leader),
-            ) => {
-                let presumed_alive = if *self == Self::ChangesWithoutPoll {
-                    members.everyone()
-                } else {
-                    leader.heard
-                };
-                change_presuming(correct, state, input, presumed_alive, out);
-                return None;
-            }
-            (Self::HearsNobody, _, Role::Leader(leader)) => leader.heard = NodeSet::EMPTY,
-            (Self::LearnerNeverCampaigns, Input::Message { message, .. }, _) => {
-                let is_behind = matches!(message, Message::RequestPreVote { last, .. }
-                    if *last < state.durable.log.last());
-                if is_behind && members.learners.contains(correct.raft.me) {
-                    return None;
-                }
-            }
-            (
-                Self::RemovesLastVoter,
-                Input::Call(Call::Members { change, .. }),
-                Role::Leader(_),
-            ) if *change == MemberChange::Remove(correct.raft.me) && members.voters.len() == 1 => {
-                volatile.members.membership.voters = NodeSet::EMPTY;
-                return None;
-            }
-            (Self::AnswersChangeAtOnce, Input::Call(Call::Members { call_id, .. }), _) => {
-                let call_id = *call_id;
-                let reply = Reply::Done;
-                out.emit(Event::Replied { call_id, reply });
-            }
-            _ => {}
-        }
-        Some(input)
-    }
+            Handling::Pass
+        })
+        .breaks(A_LEADER_COMMITS, deposed_leader())
+        .with(for_deposed_leader);
+    table
+        .bug(
+            "server-learner-never-campaigns",
+            "a learner has a later entry than the voter that has appended its promotion, and \
+             neither votes nor campaigns",
+        )
+        .changes("pre_vote::on_request_pre_vote")
+        .on_message(|node, _, message| {
+            let own = node.state.durable.log.last();
+            let is_behind = matches!(message, Message::RequestPreVote { last, .. } if *last < own);
+            let learners = node.state.volatile.raft.members.membership.learners;
+            Handling::ignore_if(is_behind && learners.contains(node.machine.raft.me))
+        })
+        .breaks(A_LEADER_COMMITS, promotion())
+        .with(for_promotion);
+    table
+        .bug(
+            "server-forgets-forwarded-calls",
+            "a leader appends a forwarded command each time that it arrives",
+        )
+        .changes("server::execute")
+        .on_input(|node, _| node.state.volatile.origins = Map::new())
+        .breaks(ONE_ENTRY, forwarded_put())
+        .with(for_forwarded_put);
+}
 
-    fn modify_output(
-        &self,
-        _: &Server,
-        before: &State<Server>,
-        state: &mut State<Server>,
-        mut outputs: Vec<Output<Server>>,
-    ) -> Vec<Output<Server>> {
-        let is_installed =
-            |output: &Output<Server>| matches!(output, Output::Event(Event::Installed { .. }));
-        if *self == Self::SnapshotWithoutMembers && outputs.iter().any(is_installed) {
-            state.volatile.raft.members = before.volatile.raft.members;
-        }
-        if *self == Self::RecordsNoBytes
-            && let Role::Leader(leader) = &mut state.volatile.raft.role
-        {
-            unchecked::change_progress(leader, |progress| {
-                for message in &mut progress.in_flight {
-                    message.bytes = 0;
-                }
-            });
-        }
-        let heartbeat = Output::SetTimer(Timer::Raft(raft::Timer::Heartbeat));
-        if *self == Self::TransfersByHeartbeat && !outputs.contains(&heartbeat) {
-            outputs.retain(|output| {
-                !matches!(
-                    output,
-                    Output::Send {
-                        message: Message::TimeoutNow { .. },
-                        ..
+fn of_lasting_faults(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    table
+        .bug(
+            "server-changes-without-poll",
+            "a leader removes a live voter while another is dead (etcd issue 6420)",
+        )
+        .changes("server::poll::on_change")
+        .on_call(|node, call| {
+            let everyone = node.state.volatile.raft.members.membership.everyone();
+            change_presuming(node, call, |_| everyone)
+        })
+        .breaks(STAYS_ALIVE, dead_voter())
+        .with(for_dead_voter);
+    table
+        .bug(
+            "server-counts-earlier-answers",
+            "a voter counts as alive for a change if it has answered since the last quorum check",
+        )
+        .changes("server::poll::on_change")
+        .on_call(|node, call| change_presuming(node, call, |leader| leader.heard))
+        .breaks(STAYS_ALIVE, dead_voter())
+        .with(for_dead_voter);
+    table
+        .bug(
+            "server-waits-for-dead-transferee",
+            "a leader never gives up a transfer, and takes no command meanwhile",
+        )
+        .changes("transfer::on_transfer_timeout")
+        .on_timer(|node, timer| {
+            postpone_if(
+                matches!(timer, Timer::Raft(raft::Timer::Transfer)),
+                node,
+                *timer,
+            )
+        })
+        .breaks(STAYS_ALIVE, dead_voter())
+        .with(for_dead_voter);
+    table
+        .bug(
+            "server-hands-over-blindly",
+            "a leader that stops chooses the longest log, even that of a voter that has died",
+        )
+        .changes("server::handover::hand_over")
+        .on_timer(|node, timer| {
+            let volatile = &mut node.state.volatile;
+            if *timer == Timer::Stop
+                && let Some(handover) = &mut volatile.handover
+            {
+                handover.answered = volatile.raft.members.membership.voters;
+            }
+        })
+        .breaks(HANDS_OVER, dead_voter())
+        .with(for_dead_voter);
+    table
+        .bug(
+            "server-deaf-leader-stays",
+            "a leader that receives nothing keeps sending heartbeats, so nobody else is elected",
+        )
+        .changes("quorum_check::on_quorum_check")
+        .on_timer(|node, timer| {
+            postpone_if(
+                matches!(timer, Timer::Raft(raft::Timer::Quorum)),
+                node,
+                *timer,
+            )
+        })
+        .breaks(SERVES_WHILE_PARTITION, forwarded_put())
+        .with(for_forwarded_put);
+    table
+        .bug(
+            "server-keeps-unanswered-calls",
+            "a member that reaches no leader keeps its calls forever",
+        )
+        .changes("server::on_timer")
+        .on_timer(|node, timer| postpone_if(matches!(timer, Timer::GiveUp(_)), node, *timer))
+        .breaks(FREED, forwarded_put())
+        .with(for_forwarded_put);
+}
+
+fn of_slow_networks(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    table
+        .bug(
+            "server-ignores-window",
+            "the entries in flight are limited by the number of their messages only",
+        )
+        .changes("flow_control::may_send")
+        .on_input(|node, input| {
+            handle_with(node, input, |server| server.raft.window_bytes_max = 1 << 20)
+        })
+        .breaks(WINDOW, by_window())
+        .with(for_window);
+    table
+        .bug(
+            "server-records-no-bytes",
+            "a leader records each message in flight as empty, so its window never fills",
+        )
+        .changes("flow_control::in_flight")
+        .after_step(|node| {
+            if let Some(leader) = leader(node.state) {
+                unchecked::change_progress(leader, |progress| {
+                    for message in &mut progress.in_flight {
+                        message.bytes = 0;
                     }
-                )
-            });
-        }
-        outputs
+                });
+            }
+        })
+        .breaks(WINDOW, by_window())
+        .with(for_window);
+    table
+        .bug(
+            "server-ignores-window-of-chunks",
+            "the chunks in flight are limited by their number only",
+        )
+        .changes("snapshot::send_ahead")
+        .on_input(|node, input| {
+            if let Input::Message { message, .. } = input
+                && let Message::Received { .. } = message
+            {
+                return handle_with(node, input, |server| server.raft.window_bytes_max = 1 << 20);
+            }
+            Handling::Pass
+        })
+        .breaks(WINDOW, lagging_with_window())
+        .with(for_lagging_with_window);
+    table
+        .bug(
+            "server-never-resends-chunks",
+            "a leader with a window takes a lost chunk to be under way forever",
+        )
+        .changes("snapshot::on_received")
+        .on_input(|node, input| {
+            handle_with(node, input, |server| {
+                server.raft.timeouts.snapshot_resend_ms = u32::MAX;
+            })
+        })
+        .breaks(A_LEADER_COMMITS, lagging_with_window())
+        .with(for_lagging_with_window);
+    table
+        .bug(
+            "server-fixed-election-timeout",
+            "the election timeout stays the same, however many elections fail",
+        )
+        .changes("backoff::lengthen_election_timer")
+        .on_input(|node, input| {
+            handle_with(node, input, |server| server.raft.election_doublings_max = 0)
+        })
+        .breaks(GROWS, backoff())
+        .with(for_backoff);
+}
+
+fn of_promotion(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    table
+        .bug(
+            "server-promotes-only-when-level",
+            "a learner is promoted only at a moment when it has every committed entry",
+        )
+        .changes("catch_up::has_caught_up")
+        .on_call(|node, call| {
+            let commit = node.state.volatile.raft.commit;
+            if let Call::Members { .. } = call
+                && let Some(leader) = leader(node.state)
+            {
+                unchecked::change_progress(leader, |progress| {
+                    if let Some(round) = &mut progress.catch_up {
+                        (round.target, round.has_kept_pace) = (commit, false);
+                    }
+                });
+            }
+        })
+        .breaks(KEEPS_PACE, steady_writes())
+        .with(for_steady_writes);
+    table
+        .bug(
+            "server-caught-up-forever",
+            "a learner that has once caught up can be promoted at any later time",
+        )
+        .changes("catch_up::next_catch_up_round")
+        .on_timer(|node, _| {
+            if let Some(leader) = leader(node.state) {
+                unchecked::change_progress(leader, |progress| {
+                    if let Some(round) = &mut progress.catch_up
+                        && round.has_kept_pace
+                    {
+                        round.target = progress.matching;
+                    }
+                });
+            }
+        })
+        .breaks(FALLS_BEHIND, steady_writes())
+        .with(for_steady_writes);
+}
+
+fn leader(state: &mut State<Server>) -> Option<&mut Leader> {
+    match &mut state.volatile.raft.role {
+        Role::Leader(leader) => Some(leader),
+        Role::Follower { .. } | Role::PreCandidate { .. } | Role::Candidate { .. } => None,
     }
+}
+
+/// Handles the input as if a setting were different. Unlike with [`Bug::set`], the properties still
+/// judge the member by its real setting.
+fn handle_with(
+    node: &mut Before<'_, Server>,
+    input: &Input<Server>,
+    change: fn(&mut Server),
+) -> Handling {
+    let mut server = node.machine.clone();
+    change(&mut server);
+    handle(&server, node.state, input.clone(), node.out);
+    Handling::Ignore
+}
+
+/// Sets the timer again in place of handling it, if `condition` is true.
+fn postpone_if(condition: bool, node: &mut Before<'_, Server>, timer: Timer) -> Handling {
+    if condition {
+        node.out.set_timer(timer);
+    }
+    Handling::ignore_if(condition)
+}
+
+/// A leader handles a change of the members as if the nodes `presumed_alive` had already answered
+/// the poll by which it checks that the new voters are alive.
+fn change_presuming(
+    node: &mut Before<'_, Server>,
+    call: &Call,
+    presumed_alive: impl Fn(&Leader) -> NodeSet,
+) -> Handling {
+    let (Call::Members { .. }, Some(leader)) = (call, leader(node.state)) else {
+        return Handling::Pass;
+    };
+    let alive = presumed_alive(leader);
+    node.machine.on_call(node.state, call.clone(), node.out);
+    if let Some(poll) = &mut node.state.volatile.poll {
+        poll.answered = poll.answered.union(alive);
+        // The write timer has nothing to write here, but handling it ends a poll that is complete.
+        node.machine.on_timer(node.state, Timer::Write, node.out);
+    }
+    Handling::Ignore
 }

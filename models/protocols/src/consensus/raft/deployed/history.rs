@@ -1,11 +1,13 @@
 //! The history of a cluster as `quorate serve` runs it: the history of Raft and its clients, plus
-//! the requests in progress.
+//! the requests in progress. Their answers are judged by what was committed at the time, which a
+//! history of calls does not record.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use quorate_checker::ghost::Ghost;
 use quorate_checker::property::Property;
+use quorate_checker::require;
 use quorate_checker::symmetry::Permutation;
 use quorate_machine::{CallId, NodeId};
 use quorate_protocols::consensus::raft::server::{Call, Event};
@@ -21,6 +23,11 @@ pub(super) const ANSWERS: Property = Property {
     // committed, and a node emits `Event::Committed` for an entry only after a leader has emitted
     // an `Event::Decided` that covers the entry.
 };
+pub(super) const FRESH: Property = Property {
+    name: "a read index covers earlier writes",
+    meaning: "A member answers a request for a read index only once it has applied all that was \
+        committed when it took the request.",
+};
 
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub(super) struct ServerHistory {
@@ -30,19 +37,13 @@ pub(super) struct ServerHistory {
     waiting: BTreeMap<CallId, (NodeId, Option<MemberChange>)>,
     /// The index of the last entry that some leader has found on a majority.
     decided: Index,
-    pub(super) has_wrong_answer: bool,
     /// The requests for a read index that are in progress, each with `decided` when it was made.
     reading: BTreeMap<CallId, Index>,
-    pub(super) has_stale_read_index: bool,
 }
 
 impl fmt::Debug for ServerHistory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.clients.fmt(f)?;
-        if self.has_wrong_answer {
-            write!(f, "; violated: {ANSWERS}")?;
-        }
-        Ok(())
+        self.clients.fmt(f)
     }
 }
 
@@ -86,20 +87,39 @@ impl Ghost<Member> for ServerHistory {
         if let Event::Decided { position, .. } = event {
             self.decided = self.decided.max(position.index);
         } else if let Event::Committed { index, .. } = event {
-            self.has_wrong_answer |= self.decided < *index;
+            let is_decided = require!(
+                *index <= self.decided,
+                "{node} applies index {index:?}, but no leader has found an entry after index \
+                 {:?} on a majority.",
+                self.decided
+            );
+            self.clients.cluster.violated.check(ANSWERS, is_decided);
         }
         let Some(call_id) = Self::finished(event) else {
             return Ghost::<Member>::on_event(&mut self.clients, node, event);
         };
         let (taker, change) = self.waiting.remove(&call_id).unzip();
-        self.has_wrong_answer |= taker != Some(node);
+        let is_open = require!(
+            taker == Some(node),
+            "{node} emits {event:?} for a call that it has answered before, or has never received."
+        );
+        self.clients.cluster.violated.check(ANSWERS, is_open);
         if let (Event::Replied { .. }, Some(change)) = (event, change.flatten()) {
-            self.has_wrong_answer |= !self.has_committed(change);
+            let is_due = require!(
+                self.has_committed(change),
+                "{node} answers that {change:?} is done, but that change is not committed."
+            );
+            self.clients.cluster.violated.check(ANSWERS, is_due);
         }
         if let (Some(decided), Event::ReadIndex { index, .. }) =
             (self.reading.remove(&call_id), event)
         {
-            self.has_stale_read_index |= *index < decided;
+            let is_fresh = require!(
+                decided <= *index,
+                "{node} gives the read index {index:?}, but index {decided:?} was committed \
+                 before the request."
+            );
+            self.clients.cluster.violated.check(FRESH, is_fresh);
         }
         if let Event::Refused { .. } = event {
             self.clients.calls.refused(operation_id(call_id));

@@ -7,11 +7,10 @@ use quorate_machine::NodeId;
 use quorate_protocols::consensus::raft::server::{Message, Server};
 use quorate_protocols::consensus::raft::{Chunk, Command, Entry, Index, Position, Rest, Term};
 
-use super::super::NEW_CLIENT;
+use super::super::clients::{NEW_CLIENT, first_put, transfer};
 use super::super::properties::is_leader;
-use super::{Model, calls, transfer};
+use super::Model;
 use crate::common::probes::{self, OUTSIDER, Probe};
-use crate::consensus::raft::script::Op::Put;
 
 pub(super) const IGNORED: Property = Property {
     name: "impossible messages are ignored",
@@ -43,7 +42,7 @@ fn ignores_messages(probe: &Probe<Server>) -> bool {
         append(later, last, &[later, next]),
         snapshot(next, later, last.index.0 + 1),
         snapshot(next, next, u64::MAX),
-        Message::Forward(transfer(peer.0)),
+        Message::Forward(transfer(peer)),
         Message::Appended {
             term,
             matching: last.index.next(),
@@ -56,7 +55,7 @@ fn ignores_messages(probe: &Probe<Server>) -> bool {
         impossible.push(Message::TimeoutNow { term });
     }
     let possible = append(next, last, &[next]);
-    let command = calls(NEW_CLIENT, &[Put("Z")]).remove(0);
+    let command = first_put(NEW_CLIENT);
     let mut overwritten = probe.clone();
     overwritten.receive(peer, append(next, base, &[next]));
     let commit = state.volatile.raft.commit;

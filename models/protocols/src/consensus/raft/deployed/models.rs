@@ -1,30 +1,29 @@
 //! Models with the deployed settings (those of `quorate serve`, with smaller sizes), for what the
 //! [feature combinations](super::feature_combinations) cannot reach: timers that fire at any time,
-//! limits in bytes, new members, dead members, and permanent partitions. Most of these models also
-//! catch a seeded bug, so they take the machine as an argument.
+//! limits in bytes, new members, dead members, and permanent partitions.
+//!
+//! Most of these models also catch a seeded bug of `bugs.rs`. So each is a pair of functions: `x`
+//! returns its bounds, and `for_x` adds its prefix and its own properties.
 //!
 //! A *fair suffix* is the fair run without further faults that the checker starts from every
 //! reachable state, to check liveness.
 
-use std::time::Duration;
-
-use quorate_checker::check::Check;
-use quorate_checker::model::TransitionKind;
 use quorate_checker::prefix::{N0, N1, N2, N3, crash, deliver, fire, pattern};
-use quorate_checker::scope::{observed, of_nodes};
-use quorate_checker::variant::Make;
-use quorate_machine::NodeSet;
 use quorate_protocols::consensus::raft::MemberChange::{AddLearner, Promote, Remove, Replace};
-use quorate_protocols::consensus::raft::server::{Call, Message, Server};
-use quorate_protocols::consensus::raft::{
-    Leadership, MemberChange, MemberChanges, Operation, Snapshots,
-};
+use quorate_protocols::consensus::raft::server::Message;
+use quorate_protocols::consensus::raft::{Leadership, MemberChange, MemberChanges, Snapshots};
 
+use super::super::bounds::one_spare;
+use super::super::clients::Op::{
+    Change, Get, Increment, Put, PutBytes, Retry, ReuseRequestId, Since, Transfer,
+};
 use super::super::fault_effects::removing_a_dead_voter;
-use super::super::leases::TICK_MS;
-use super::super::script::Op::{Get, Increment, Put, Retry, ReuseRequestId, Since};
-use super::super::script::Script;
-use super::features::{Feature, triggering};
+use super::super::model::settings;
+use super::bounds::{
+    ServerBounds, apart, challenged, checks_quorum, gives_up, leases, repeats, servers, snapshots,
+    triggers, window,
+};
+use super::features::Feature;
 use super::handover::with_handover;
 use super::invalid_messages::with_impossible_messages;
 use super::liveness::{with_catching_up, with_prompt_answers, with_staying, with_stepping_down};
@@ -34,49 +33,113 @@ use super::prefixes::{
     two_commands,
 };
 use super::promotion::with_steady_writes;
-use super::properties::{MESSAGES, ONE_ENTRY, has_no_repeated_command, message_fits};
+use super::properties::{MESSAGES, ONE_ENTRY, has_no_repeated_command, messages_fit};
 use super::refused_requests::with_refusals;
 use super::slow_networks::{with_growing_timeouts, with_window};
 use super::transition_kinds::{
     CHANGES, COMMANDS, ELECTIONS, PRE_VOTES, RETRIES, STALE, VOTE_REQUESTS, VOTES,
 };
-use super::{
-    APART, BASE, CORRECT, Model, Setup, calls, changes, reading, snapshots, transfer, without,
-};
+use super::{DEPLOYED, Model, model, reading, without};
 use crate::common::kv::{CONFLICT, FORGOTTEN, RETRIED};
+use crate::common::prelude::*;
 
 /// A time limit that is shorter than the timeout of an election or a transfer, but long enough for
 /// a lost request to be forwarded again.
 const BEFORE_ANY_TIMEOUT: Duration = Duration::from_millis(149);
 
-/// n0 leads the first term, and n1 may depose it.
-const TWO_TERMS: Setup = Setup {
-    candidates: &[&[0], &[1]],
-    ..BASE
-};
+const PARTITIONED: &str = "any partition begins meanwhile, and lasts";
 
-const PAIR: Setup = Setup {
-    members: 2,
-    voters_min: 2,
-    ..BASE
-};
+/// The models whose names lack `deployed-` have a mode that only users of the library can choose.
+pub(super) fn add(suite: &mut Suite) {
+    let mut table = suite.table(model).about(DEPLOYED);
+    table.holds("deployed-by-size", by_size()).with(for_sizes);
+    table.holds("deployed-window", by_window()).with(for_window);
+    table
+        .holds("deployed-sessions", sessions())
+        .with(for_sessions);
+    table
+        .holds("deployed-concurrent-reads", concurrent_reads())
+        .with(for_concurrent_reads);
+    table
+        .holds("deployed-quorum-checks", quorum_checks())
+        .with(for_quorum_checks);
+    table
+        .holds("deployed-partitions-with-leases", leased_read())
+        .about(PARTITIONED)
+        .with(for_leased_read);
+    table
+        .holds("deployed-partitions-five-members", five_members())
+        .about(PARTITIONED)
+        .with(for_five_members);
+    table
+        .holds("deployed-dead-voter", dead_voter())
+        .about("n2 has just died, and may stay dead")
+        .with(for_dead_voter);
+
+    let mut table = suite.table(model);
+    table
+        .holds("pre-vote-without-check-quorum", deposed_leader())
+        .about("a deposed server removes a follower of its successor")
+        .with(for_deposed_leader);
+    let fixed = lone_member().set(|server| server.raft.changes = MemberChanges::Never);
+    table
+        .holds("fixed-members", fixed.client_at(N0, [Put("A")]))
+        .about("a server must refuse all changes of its members")
+        .with(with_refusals);
+
+    let mut table = suite.table(model).about(DEPLOYED);
+    table
+        .holds("deployed-snapshot", lagging())
+        .with(for_lagging)
+        .by_subsumption();
+    table
+        .holds("deployed-window-snapshot", lagging_with_window())
+        .with(for_lagging_with_window)
+        .by_subsumption();
+    table
+        .holds("deployed-growing", growing())
+        .with(for_growing)
+        .by_subsumption();
+    table
+        .holds("deployed-promotion", promotion())
+        .about(PARTITIONED)
+        .with(for_promotion)
+        .by_subsumption();
+    table
+        .holds("deployed-promotion-under-writes", steady_writes())
+        .with(for_steady_writes)
+        .by_subsumption();
+    table
+        .holds("deployed-backoff", backoff())
+        .with(for_backoff)
+        .by_subsumption();
+    table
+        .holds("deployed-partitions", forwarded_put())
+        .about(PARTITIONED)
+        .with(for_forwarded_put)
+        .by_subsumption();
+    table
+        .holds("deployed-partitions-leader-removed", leaving_leader())
+        .about("any partition that spares the link between the others begins meanwhile, and lasts")
+        .with(for_leaving_leader)
+        .by_subsumption();
+
+    let jointly = growing_by(Replace(NodeSet::first(2)))
+        .set(|server| server.raft.changes = MemberChanges::Joint);
+    suite
+        .table(model)
+        .holds("growing-jointly", jointly)
+        .with(for_growing)
+        .by_subsumption();
+}
 
 /// One member and a spare, which is a node that may become a member. The log is so short that the
 /// spare needs a snapshot to join.
-const GROWING: Setup = Setup {
-    members: 1,
-    spares: 1,
-    voters_min: 1,
-    snapshots: snapshots(1, 1),
-    pending_max: 1,
-    ..BASE
-};
-
-/// Adds the `sometimes` properties which show that the model triggers these features.
-fn showing(model: Model, features: &[Feature]) -> Model {
-    let first = model.machines().next().expect("a model has a node");
-    let server = first.machine().clone();
-    triggering(model, &server, features)
+fn lone_member() -> ServerBounds {
+    servers(2).set(snapshots(1, 1)).set(|server| {
+        one_spare(&mut server.raft);
+        server.raft.pending_max = 1;
+    })
 }
 
 /// Makes a model with leases begin after the first commit. A member that has just booted votes for
@@ -89,231 +152,175 @@ fn elected_with_leases(model: Model) -> Model {
     model.begins_after(ELECTED, &steps)
 }
 
-/// n2 needs a snapshot, and may crash. Heartbeats come at any time. The second client has the
-/// `script`, whose first command is in the scripted prefix.
-fn lagging_in(setup: Setup, script: Script, name: &str, make: Make<'_, Server>) -> Model {
-    let setup = Setup {
-        snapshots: snapshots(1, 1),
-        repeats: true,
-        ..setup
-    };
-    let model = setup
-        .model(name, make)
-        .client_at(N0, calls(0, &[Put("A")]))
-        .client_at(N0, calls(1, script))
-        .crashes(N2, 1)
-        .begins_after(
-            &format!("{ELECTED} and two puts, which n2 lacks"),
-            &[&FIRST_COMMIT[..], &two_commands()].concat(),
-        )
-        .never(ELECTIONS);
-    showing(model, &[Feature::Snapshots, Feature::Crash])
+/// n2 needs a snapshot, and may crash. A second client is to follow, whose first command is in the
+/// prefix too.
+fn behind() -> ServerBounds {
+    servers(3)
+        .crashes_of(N2, 1)
+        .limit(repeats)
+        .limit(triggers(&[Feature::Snapshots, Feature::Crash]))
+        .set(snapshots(1, 1))
+        .client_at(N0, [Put("A")])
 }
 
-pub(super) fn lagging(name: &str, make: Make<'_, Server>) -> Model {
-    let model = lagging_in(BASE, &[Put("B"), Increment], name, make).never(RETRIES);
+fn for_behind(model: Model) -> Model {
+    model.never(ELECTIONS).begins_after(
+        &format!("{ELECTED} and two puts, which n2 lacks"),
+        &[&FIRST_COMMIT[..], &two_commands()].concat(),
+    )
+}
+
+pub(super) fn lagging() -> ServerBounds {
+    behind().client_at(N0, [Put("B"), Increment])
+}
+
+pub(super) fn for_lagging(model: Model) -> Model {
     // The time limit allows three heartbeats: one for the snapshot, one for the entries after it,
     // and one for the commit index.
-    with_catching_up(model, Duration::from_millis(100)).describe(
-        "as deployed: three members, one term, heartbeats at any time; one needs a snapshot in \
-         pieces and may crash, while the others commit",
-    )
+    with_catching_up(for_behind(model).never(RETRIES), Duration::from_millis(100))
 }
 
 /// One chunk of a snapshot fills the flow-control window. The limit on the number of messages in
 /// flight is three, so the window is what holds chunks back.
-pub(super) fn lagging_with_window(name: &str, make: Make<'_, Server>) -> Model {
-    let setup = Setup {
-        messages_max: 3,
-        window_bytes_max: 1,
-        ..BASE
-    };
-    let model = without(
-        &[COMMANDS, PRE_VOTES, STALE, VOTES],
-        lagging_in(setup, &[Put("B")], name, make),
-    );
+pub(super) fn lagging_with_window() -> ServerBounds {
+    behind().set(window(3, 1)).client_at(N0, [Put("B")])
+}
+
+pub(super) fn for_lagging_with_window(model: Model) -> Model {
+    let model = without(&[COMMANDS, PRE_VOTES, STALE, VOTES], for_behind(model));
     // Two more heartbeats pass before lost chunks are sent again.
     with_catching_up(with_window(model), Duration::from_millis(180))
-        .describe("as deployed-snapshot, with a window, and without a further command")
 }
 
 /// A spare joins a cluster of one by a snapshot, becomes a voter by `promotion`, and takes over.
-fn growing_by(promotion: MemberChange, setup: Setup, name: &str, make: Make<'_, Server>) -> Model {
-    let setup = Setup {
-        checks_quorum: true,
-        repeats: true,
-        commit_interval: 1,
-        ..setup
-    };
-    let operator = changes(&[AddLearner(N1), promotion]);
-    let script = [calls(0, &[Put("A")]), operator, vec![transfer(1)]];
-    let model = reading(setup.model(name, make))
-        .client_at(N0, script.concat())
-        .client(calls(1, &[Get]))
-        .crashes(0..2, 1);
-    let probed = with_impossible_messages(with_refusals(model));
-    let model = with_catching_up(with_prompt_answers(probed), BEFORE_ANY_TIMEOUT);
-    showing(model, &[Feature::Snapshots, Feature::Transfer])
+fn growing_by(promotion: MemberChange) -> ServerBounds {
+    lone_member()
+        .crashes(1)
+        .limit(checks_quorum)
+        .limit(repeats)
+        .limit(triggers(&[Feature::Snapshots, Feature::Transfer]))
+        .set(|server| server.commit_interval = 1)
+        .client_at(
+            N0,
+            [
+                Put("A"),
+                Change(AddLearner(N1)),
+                Change(promotion),
+                Transfer(N1),
+            ],
+        )
+        .client([Get])
 }
 
-pub(super) fn growing(name: &str, make: Make<'_, Server>) -> Model {
-    growing_by(Promote(N1), GROWING, name, make).describe(
-        "as deployed: a spare joins one member by a snapshot, is promoted and takes over; a put, a \
-         read at either, and one crash; heartbeats and quorum checks at any time",
+pub(super) fn growing() -> ServerBounds {
+    growing_by(Promote(N1))
+}
+
+pub(super) fn for_growing(model: Model) -> Model {
+    let probed = with_impossible_messages(with_refusals(reading(model)));
+    with_catching_up(with_prompt_answers(probed), BEFORE_ANY_TIMEOUT)
+}
+
+/// Three members promote a learner, while one follower may depose the leader.
+pub(super) fn promotion() -> ServerBounds {
+    servers(4)
+        .limit(challenged)
+        .limit(apart)
+        .set(|server| one_spare(&mut server.raft))
+        .client_at(N0, [AddLearner(N3), Promote(N3)].map(Change))
+}
+
+pub(super) fn for_promotion(model: Model) -> Model {
+    with_permanent_partitions(model, NodeSet::first(4)).begins_after(
+        &format!("{ELECTED}, and n3 becomes a learner with the whole log"),
+        &[&FIRST_COMMIT[..], &ADDITION_OF_N3].concat(),
     )
 }
 
-fn growing_jointly(name: &str, make: Make<'_, Server>) -> Model {
-    let setup = Setup {
-        customize: |raft| raft.changes = MemberChanges::Joint,
-        ..GROWING
-    };
-    growing_by(Replace(NodeSet::first(2)), setup, name, make)
-        .describe("as deployed-growing, but the spare becomes a voter by joint consensus")
+/// One member promotes a learner, while writes commit without it.
+pub(super) fn steady_writes() -> ServerBounds {
+    lone_member()
+        .limit(checks_quorum)
+        .limit(triggers(&[Feature::Membership]))
+        .set(snapshots(100, 200))
+        .client_at(N0, [AddLearner(N1), Promote(N1)].map(Change))
+        .client_at(N0, [Put("A"), Put("B")])
 }
 
-fn fixed_members(name: &str, make: Make<'_, Server>) -> Model {
-    let setup = Setup {
-        customize: |raft| raft.changes = MemberChanges::Never,
-        ..GROWING
-    };
-    with_refusals(setup.model(name, make))
-        .client_at(N0, calls(0, &[Put("A")]))
-        .describe("one server that must refuse all changes of its members")
-}
-
-pub(super) fn promoting(name: &str, make: Make<'_, Server>) -> Model {
-    let setup = Setup {
-        spares: 1,
-        lossy_links: APART,
-        ..TWO_TERMS
-    };
-    let model = setup
-        .model(name, make)
-        .client_at(N0, changes(&[AddLearner(N3), Promote(N3)]))
-        .begins_after(
-            &format!("{ELECTED}, and n3 becomes a learner with the whole log"),
-            &[&FIRST_COMMIT[..], &ADDITION_OF_N3].concat(),
-        )
-        .describe(
-            "as deployed: three members promote a learner, while one follower may depose the \
-             leader; any partition begins meanwhile, and lasts",
-        );
-    with_permanent_partitions(model, NodeSet::first(4))
-}
-
-pub(super) fn promoting_under_writes(name: &str, make: Make<'_, Server>) -> Model {
-    let setup = Setup {
-        snapshots: snapshots(100, 200),
-        checks_quorum: true,
-        ..GROWING
-    };
-    let model = setup
-        .model(name, make)
-        .client_at(N0, changes(&[AddLearner(N1), Promote(N1)]))
-        .client_at(N0, calls(0, &[Put("A"), Put("B")]))
+pub(super) fn for_steady_writes(model: Model) -> Model {
+    with_steady_writes(model)
         .begins_after("n0 elects itself", &[fire(N0, ELECTION_TIMER)])
         .never(ELECTIONS)
-        .describe("as deployed: one member promotes a learner, while writes commit without it");
-    showing(with_steady_writes(model), &[Feature::Membership])
 }
 
 /// A lone member takes seven puts of several sizes from as many clients, and then a spare joins.
-fn sized(setup: Setup, name: &str, make: Make<'_, Server>) -> Model {
-    let setup = Setup {
-        snapshots: Snapshots::Every {
-            entries: 100,
-            kept: 200,
-            kept_max: 400,
-            pieces_max: 2,
-        },
-        batch_bytes_max: 1_300,
-        clients_max: 2,
-        ..setup
-    };
-    let put = |(client, length): (u64, usize)| {
-        let mut call = calls(client, &[Put("A")]).remove(0);
-        if let Call::Command {
-            operation,
-            request_id,
-            ..
-        } = &mut call
-        {
-            request_id.since = client;
-            *operation = Operation::Put {
-                key: format!("key {client}"),
-                value: "v".repeat(length),
+fn sizes() -> ServerBounds {
+    let puts = [1, 1, 1, 1_300, 1_300, 1_300, 800].map(PutBytes);
+    lone_member()
+        .set(|server| {
+            server.raft.snapshots = Snapshots::Every {
+                entries: 100,
+                kept: 200,
+                kept_max: 400,
+                pieces_max: 2,
             };
-        }
-        call
-    };
-    let puts = (0..).zip([1, 1, 1, 1_300, 1_300, 1_300, 800]).map(put);
-    let script: Vec<Call> = puts.chain(changes(&[AddLearner(N1)])).collect();
-    let server = setup.server(N0);
-    let model = setup
-        .model(name, make)
-        .client_at(N0, script)
-        .always(MESSAGES, move |state| {
-            state
-                .messages()
-                .all(|sent| message_fits(&server, sent.message))
-        });
-    showing(with_prompt_answers(model), &[Feature::Membership])
+            server.raft.batch_bytes_max = 1_300;
+            server.raft.clients_max = 2;
+        })
+        .client_at(N0, puts.into_iter().chain([Change(AddLearner(N1))]))
+}
+
+pub(super) fn for_sizes(model: Model) -> Model {
+    let server = settings(&model);
+    with_prompt_answers(model).always(MESSAGES, move |state| {
+        messages_fit(&server, state.messages())
+    })
 }
 
 /// The log has room for one long entry from before its snapshot, but not for two.
-pub(super) fn by_size(name: &str, make: Make<'_, Server>) -> Model {
-    let setup = Setup {
-        snapshot_bytes: 1_200,
-        kept_bytes_max: 2_500,
-        ..GROWING
-    };
-    showing(sized(setup, name, make), &[Feature::Snapshots]).describe(
-        "as deployed: one member takes seven puts of several sizes, and a spare joins by a \
-         snapshot; bytes limit the log and the messages",
-    )
+pub(super) fn by_size() -> ServerBounds {
+    sizes()
+        .limit(triggers(&[Feature::Snapshots, Feature::Membership]))
+        .set(|server| (server.snapshot_bytes, server.kept_bytes_max) = (1_200, 2_500))
 }
 
-/// One put fits the window, and two of the shortest fill it.
-pub(super) fn by_window(name: &str, make: Make<'_, Server>) -> Model {
-    let setup = Setup {
-        snapshot_bytes: 100_000,
-        messages_max: 4,
-        window_bytes_max: 150,
-        ..GROWING
-    };
-    with_window(sized(setup, name, make)).describe(
-        "as deployed: one member takes seven puts of several sizes, and a spare joins by the log; \
-         a window limits the bytes in flight",
-    )
+/// The spare joins by the log. One put fits the window, and two of the shortest fill it.
+pub(super) fn by_window() -> ServerBounds {
+    sizes()
+        .limit(triggers(&[Feature::Membership]))
+        .set(window(4, 150))
+        .set(|server| server.snapshot_bytes = 100_000)
 }
 
-pub(super) fn backing_off(name: &str, make: Make<'_, Server>) -> Model {
-    let setup = Setup {
-        candidates: &[&[0], &[0, 1], &[0, 1]],
-        checks_quorum: true,
-        election_doublings_max: 1,
-        ..PAIR
-    };
+pub(super) fn for_window(model: Model) -> Model {
+    with_window(for_sizes(model))
+}
+
+/// The election timeout doubles after a failed election.
+pub(super) fn backoff() -> ServerBounds {
+    servers(2)
+        .limit(|limits| limits.candidates = &[&[0], &[0, 1], &[0, 1]])
+        .limit(checks_quorum)
+        .set(|server| server.raft.election_doublings_max = 1)
+}
+
+pub(super) fn for_backoff(model: Model) -> Model {
     // A leader that was elected with the doubled timeout may fail one more quorum check.
-    with_stepping_down(with_growing_timeouts(setup.model(name, make)), 3).describe(
-        "as deployed: two members, three terms; the election timeout doubles after a failed \
-         election",
-    )
+    with_stepping_down(with_growing_timeouts(model), 3)
 }
 
-fn sessions(name: &str, make: Make<'_, Server>) -> Model {
-    let setup = Setup {
-        spares: 0,
-        clients_max: 1,
-        pending_max: 2,
-        ..GROWING
-    };
-    reading(setup.model(name, make))
-        .client(calls(0, &[Increment, Retry, ReuseRequestId, Put("A")]))
-        .client(calls(1, &[Since(1), Increment, Retry]))
-        .client(calls(2, &[Since(2), Increment, Get]))
-        .crashes(N0, 1)
+fn sessions() -> ServerBounds {
+    servers(1)
+        .crashes(1)
+        .set(snapshots(1, 1))
+        .set(|server| (server.raft.clients_max, server.raft.pending_max) = (1, 2))
+        .client([Increment, Retry, ReuseRequestId, Put("A")])
+        .client([Since(1), Increment, Retry])
+        .client([Since(2), Increment, Get])
+}
+
+fn for_sessions(model: Model) -> Model {
+    reading(model)
         .sometimes(observed(RETRIED), |seen| {
             seen.ghost.clients.calls.has_retried()
         })
@@ -323,105 +330,80 @@ fn sessions(name: &str, make: Make<'_, Server>) -> Model {
         .sometimes(observed(FORGOTTEN), |seen| {
             seen.ghost.clients.calls.forgotten
         })
-        .describe(
-            "as deployed: one member with one crash remembers one of three clients, which retry, \
-             and use a request id twice",
-        )
 }
 
-fn concurrent_reads(name: &str, make: Make<'_, Server>) -> Model {
-    let setup = Setup {
-        rounds: 3,
-        pending_max: 2,
-        ..PAIR
-    };
-    let model = reading(setup.model(name, make))
-        .client_at(N0, calls(0, &[Put("A"), Get]))
-        .client_at(N0, calls(1, &[Get]))
-        .client_at(N0, calls(2, &[Get]))
-        .begins_after(ELECTED, &FIRST_COMMIT)
-        .describe(
-            "as deployed: two members; a put and three reads at the leader, which share rounds, \
-             and of which it takes two at a time",
-        );
+/// The reads share rounds, and the leader takes two of them at a time.
+fn concurrent_reads() -> ServerBounds {
+    servers(2)
+        .limit(|limits| limits.rounds = 3)
+        .set(|server| server.raft.pending_max = 2)
+        .client_at(N0, [Put("A"), Get])
+        .client_at(N0, [Get])
+        .client_at(N0, [Get])
+}
+
+fn for_concurrent_reads(model: Model) -> Model {
+    let model = reading(model).begins_after(ELECTED, &FIRST_COMMIT);
     let model = without(&[ELECTIONS, VOTE_REQUESTS], model);
     with_catching_up(with_prompt_answers(model), BEFORE_ANY_TIMEOUT)
 }
 
-pub(super) fn quorum_checks(name: &str, make: Make<'_, Server>) -> Model {
-    let setup = Setup {
-        rounds: 3,
-        checks_quorum: true,
-        lease_drift_ms: Some(TICK_MS),
-        lossy_links: &[(0, 2), (2, 0), (1, 2), (2, 1)],
-        repeats: true,
-        ..BASE
-    };
-    let model = elected_with_leases(setup.model(name, make))
-        .client_at(N0, calls(0, &[Get]))
-        .describe(
-            "as deployed with leases: a leader of three reads, and checks its quorum at any time",
-        );
-    let without_elections = without(&[PRE_VOTES, VOTE_REQUESTS, VOTES, STALE], model);
-    with_staying(with_stepping_down(without_elections, 2))
+pub(super) fn quorum_checks() -> ServerBounds {
+    servers(3)
+        .limit(checks_quorum)
+        .limit(repeats)
+        .limit(|limits| limits.rounds = 3)
+        .limit(|limits| limits.lossy_links = &[(0, 2), (2, 0), (1, 2), (2, 1)])
+        .set(leases)
+        .client_at(N0, [Get])
 }
 
-pub(super) fn without_quorum_checks(name: &str, make: Make<'_, Server>) -> Model {
-    let setup = Setup {
-        voters_min: 2,
-        customize: |raft| raft.leadership = Leadership::UntilDeposed,
-        ..TWO_TERMS
-    };
-    let model = setup
-        .model(name, make)
-        .client_at(N0, changes(&[Remove(N2)]))
-        .begins_after(
-            &format!("{ELECTED}, n1 answers the poll for a change, and then n2 elects n1"),
-            &[&FIRST_COMMIT[..], &POLL_OF_N1, &SECOND_ELECTION].concat(),
-        )
-        .describe(
-            "three servers with pre-votes and no quorum checks; a deposed leader removes a \
-             follower of its successor",
-        );
-    without(&[ELECTIONS, PRE_VOTES, VOTES, CHANGES], model)
+pub(super) fn for_quorum_checks(model: Model) -> Model {
+    let model = without(&[PRE_VOTES, VOTE_REQUESTS, VOTES, STALE], model);
+    with_staying(with_stepping_down(elected_with_leases(model), 2))
 }
 
-pub(super) fn partition_while_writing(name: &str, make: Make<'_, Server>) -> Model {
-    let model = TWO_TERMS
-        .model(name, make)
-        .client_at(N1, calls(0, &[Put("A")]))
+pub(super) fn deposed_leader() -> ServerBounds {
+    servers(3)
+        .limit(challenged)
+        .set(|server| server.raft.leadership = Leadership::UntilDeposed)
+        .client_at(N0, [Change(Remove(N2))])
+}
+
+pub(super) fn for_deposed_leader(model: Model) -> Model {
+    without(&[ELECTIONS, PRE_VOTES, VOTES, CHANGES], model).begins_after(
+        &format!("{ELECTED}, n1 answers the poll for a change, and then n2 elects n1"),
+        &[&FIRST_COMMIT[..], &POLL_OF_N1, &SECOND_ELECTION].concat(),
+    )
+}
+
+pub(super) fn forwarded_put() -> ServerBounds {
+    servers(3).limit(challenged).client_at(N1, [Put("A")])
+}
+
+pub(super) fn for_forwarded_put(model: Model) -> Model {
+    with_freed_calls(with_permanent_partitions(model, NodeSet::first(3)))
         .always(of_nodes(ONE_ENTRY), has_no_repeated_command)
         .begins_after(ELECTED, &FIRST_COMMIT)
-        .describe(
-            "as deployed: three members; one forwards a put and may depose the leader; any \
-             partition begins meanwhile, and lasts",
-        );
+}
+
+fn leased_read() -> ServerBounds {
+    servers(3).limit(apart).set(leases).client_at(N1, [Get])
+}
+
+fn for_leased_read(model: Model) -> Model {
+    let model = reading(elected_with_leases(model));
+    let model = without(&[PRE_VOTES, VOTE_REQUESTS, VOTES], model);
     with_freed_calls(with_permanent_partitions(model, NodeSet::first(3)))
 }
 
-fn partition_with_leases(name: &str, make: Make<'_, Server>) -> Model {
-    let setup = Setup {
-        lease_drift_ms: Some(TICK_MS),
-        lossy_links: APART,
-        ..BASE
-    };
-    let model = elected_with_leases(setup.model(name, make))
-        .client_at(N1, calls(0, &[Get]))
-        .describe(
-            "as deployed with leases: three members; any partition begins while a read is \
-             forwarded, and lasts",
-        );
-    let model = without(&[PRE_VOTES, VOTE_REQUESTS, VOTES], reading(model));
-    with_freed_calls(with_permanent_partitions(model, NodeSet::first(3)))
+fn five_members() -> ServerBounds {
+    servers(5)
+        .limit(|limits| limits.lossy_links = &[(0, 3), (0, 4)])
+        .client_at(N0, [Put("A")])
 }
 
-fn partition_among_five(name: &str, make: Make<'_, Server>) -> Model {
-    let setup = Setup {
-        members: 5,
-        voters_min: 5,
-        lossy_links: &[(0, 3), (0, 4)],
-        ..BASE
-    };
+fn for_five_members(model: Model) -> Model {
     let election = [
         fire(N0, ELECTION_TIMER),
         deliver(N0, N1, pattern!(Message::RequestPreVote { .. })),
@@ -433,102 +415,46 @@ fn partition_among_five(name: &str, make: Make<'_, Server>) -> Model {
         deliver(N1, N0, pattern!(Message::Vote { .. })),
         deliver(N2, N0, pattern!(Message::Vote { .. })),
     ];
-    let model = setup
-        .model(name, make)
-        .client_at(N0, calls(0, &[Put("A")]))
-        .begins_after("n1 and n2 elect n0", &election)
-        .describe(
-            "as deployed: five members; any partition begins while a put is replicated, and lasts",
-        );
+    let model = model.begins_after("n1 and n2 elect n0", &election);
     let model = without(&[ELECTIONS, VOTE_REQUESTS], model);
     with_permanent_partitions(model, NodeSet::first(5))
 }
 
-fn partition_while_leaving(name: &str, make: Make<'_, Server>) -> Model {
-    let setup = Setup {
-        voters_min: 2,
-        ..TWO_TERMS
-    };
-    let model = setup
-        .model(name, make)
-        .client_at(N0, changes(&[Remove(N0)]))
+fn leaving_leader() -> ServerBounds {
+    servers(3)
+        .limit(challenged)
+        .limit(triggers(&[Feature::Membership]))
+        .client_at(N0, [Change(Remove(N0))])
+}
+
+fn for_leaving_leader(model: Model) -> Model {
+    with_permanent_partitions(model, NodeSet::from(1..3))
+        .never(CHANGES)
         .begins_after(
             &format!("{ELECTED}, and n1 answers the poll for the change"),
             &[&FIRST_COMMIT[..], &POLL_OF_N1].concat(),
         )
-        .never(CHANGES)
-        .describe(
-            "as deployed: n0 leads three members and removes n0; any partition that spares the \
-             link between the others begins meanwhile, and lasts",
-        );
-    let last_voters = NodeSet::first(3).difference(N0.into());
-    showing(
-        with_permanent_partitions(model, last_voters),
-        &[Feature::Membership],
-    )
 }
 
-pub(super) fn dead_voter(name: &str, make: Make<'_, Server>) -> Model {
-    let setup = Setup {
-        voters_min: 2,
-        gives_up: true,
-        ..BASE
-    };
-    let mut operator = changes(&[Remove(N1), Remove(N2)]);
-    operator.insert(1, transfer(2));
+/// The operator tries to remove a live member and to hand over to the dead one, and then removes
+/// the dead one.
+pub(super) fn dead_voter() -> ServerBounds {
+    servers(3)
+        .crashes_of(N2, 1)
+        .limit(gives_up)
+        .limit(triggers(&[Feature::Membership]))
+        .client_at(N0, [Change(Remove(N1)), Transfer(N2), Change(Remove(N2))])
+}
+
+pub(super) fn for_dead_voter(model: Model) -> Model {
     let last_answer = [
         deliver(N0, N2, pattern!(Message::AppendEntries { .. })),
         deliver(N2, N0, pattern!(Message::Appended { .. })),
         crash(N2),
     ];
-    let model = setup
-        .model(name, make)
-        .client_at(N0, operator)
-        .begins_after(
-            &format!("{ELECTED}, and n2 acknowledges that entry and crashes"),
-            &[&FIRST_COMMIT[..], &last_answer].concat(),
-        )
-        .describe(
-            "as deployed: one of three members has just died; the operator tries to remove another \
-             and to hand over to the dead one, and then removes the dead one",
-        );
-    let model = without(&[TransitionKind::CRASH, ELECTIONS, PRE_VOTES], model);
-    let model = removing_a_dead_voter(with_dead_node(model, N2));
-    showing(with_handover(model), &[Feature::Membership])
-}
-
-/// A function that builds a model of the given name from the given machine.
-pub(super) type Builder = fn(&str, Make<'_, Server>) -> Model;
-
-pub(super) fn models() -> Vec<Check> {
-    let by_state: [(&str, Builder); 10] = [
-        ("deployed-by-size", by_size),
-        ("deployed-window", by_window),
-        ("deployed-sessions", sessions),
-        ("deployed-concurrent-reads", concurrent_reads),
-        ("deployed-quorum-checks", quorum_checks),
-        ("deployed-partitions-with-leases", partition_with_leases),
-        ("deployed-partitions-five-members", partition_among_five),
-        ("deployed-dead-voter", dead_voter),
-        ("pre-vote-without-check-quorum", without_quorum_checks),
-        ("fixed-members", fixed_members),
-    ];
-    let by_subsumption: [(&str, Builder); 9] = [
-        ("deployed-snapshot", lagging),
-        ("deployed-window-snapshot", lagging_with_window),
-        ("deployed-growing", growing),
-        ("deployed-promotion", promoting),
-        ("deployed-promotion-under-writes", promoting_under_writes),
-        ("deployed-backoff", backing_off),
-        ("deployed-partitions", partition_while_writing),
-        (
-            "deployed-partitions-leader-removed",
-            partition_while_leaving,
-        ),
-        ("growing-jointly", growing_jointly),
-    ];
-    let by_state = by_state.map(|(name, build)| Check::holds(move || build(name, CORRECT)));
-    let by_subsumption = by_subsumption
-        .map(|(name, build)| Check::holds_by_subsumption(move || build(name, CORRECT)));
-    by_state.into_iter().chain(by_subsumption).collect()
+    let model = without(&[TransitionKind::CRASH, ELECTIONS, PRE_VOTES], model).begins_after(
+        &format!("{ELECTED}, and n2 acknowledges that entry and crashes"),
+        &[&FIRST_COMMIT[..], &last_answer].concat(),
+    );
+    with_handover(removing_a_dead_voter(with_dead_node(model, N2)))
 }

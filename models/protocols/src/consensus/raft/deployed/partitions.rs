@@ -13,18 +13,13 @@ use quorate_checker::state::{NodeState, Snapshot};
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::consensus::raft::{Role, Term};
 
-use super::super::NEW_CLIENT;
+use super::super::clients::{NEW_CLIENT, first_put};
+use super::super::model::settings;
 use super::super::properties::{Running, running};
 use super::history::ServerHistory;
-use super::{Member, Model, SOON, calls};
-use crate::consensus::raft::script::Op::Put;
+use super::{Member, Model, SOON};
+use crate::common::properties::SERVES_WHILE_PARTITION;
 
-pub(super) const SERVES: Property = Property {
-    name: "serves while a partition lasts",
-    meaning: "While one link or node is cut off, some leader commits its log and remains the \
-        leader.",
-    // Every member that is connected to all possible leaders then serves a new command.
-};
 pub(super) const STAYS_ALIVE: Property = Property {
     name: "operators cannot stop the cluster",
     meaning: "While one node stays dead, the others serve, whatever changes and transfers the \
@@ -43,17 +38,22 @@ const STEADY: Duration = Duration::from_secs(1);
 
 type State<'a> = Snapshot<'a, Member, ServerHistory>;
 
-/// Adds [`SERVES`]. `last_voters` is the set of voters after all membership changes of the model.
+/// Adds [`SERVES_WHILE_PARTITION`]. `last_voters` is the set of voters after all membership changes
+/// of the model.
 ///
 /// A membership takes effect as soon as it is appended. So a partition that leaves no majority of
 /// `last_voters` connected may stop even a correct cluster, and such partitions are not checked.
 pub(super) fn with_permanent_partitions(model: Model, last_voters: NodeSet) -> Model {
     let all = NodeSet::first(model.len());
-    let lasting_members = first_voters(&model).intersection(last_voters);
+    let lasting_members = settings(&model).raft.members.intersection(last_voters);
     let mut partitions = Partition::partial(all);
     partitions.retain(|partition| !partition.with_majority(last_voters).is_empty());
     model.tolerates_partitions(
-        SERVES,
+        // Every member that is connected to all possible leaders then serves a new command.
+        SERVES_WHILE_PARTITION.means(
+            "While one link or node is cut off, some leader commits its log and remains the \
+             leader.",
+        ),
         SOON,
         partitions,
         |state, partition| working_leader(state, partition).is_some(),
@@ -64,8 +64,7 @@ pub(super) fn with_permanent_partitions(model: Model, last_voters: NodeSet) -> M
     )
 }
 
-/// Adds [`STAYS_ALIVE`], and allows the `dead` node one crash. The model's scripted prefix
-/// (`begins_after`) must end with that crash.
+/// Adds [`STAYS_ALIVE`]. The model's prefix must end with the crash of the `dead` node.
 ///
 /// The property is checked from every state in which that node is still down. The checker restarts
 /// all nodes before it checks liveness, so a partition that isolates the node stands in for its
@@ -75,7 +74,7 @@ pub(super) fn with_dead_node(model: Model, dead: NodeId) -> Model {
     // remove.
     let contacts = NodeSet::first(1);
     let is_dead = move |state: &State<'_>| state.running().all(|(id, _)| id != dead);
-    model.crashes(dead, 1).tolerates_partitions(
+    model.tolerates_partitions(
         STAYS_ALIVE,
         SOON,
         vec![Partition::Isolate(dead)],
@@ -100,11 +99,6 @@ pub(super) fn with_freed_calls(model: Model) -> Model {
     model.tolerates_partitions(FREED, within, partitions, is_free, |suffix, _| {
         suffix.without_history()
     })
-}
-
-fn first_voters(model: &Model) -> NodeSet {
-    let first = model.machines().next().expect("a model has a node");
-    first.machine().raft.members
 }
 
 /// Extends the fair suffix: once a leader works, it must stay in office for `STEADY`, and each of
@@ -134,11 +128,7 @@ fn then_stays_and_serves(
     suffix
         .without_history()
         .then_keeps(STEADY, move |state| working_leader(state, &partition))
-        .then_reaches(
-            contacts,
-            calls(NEW_CLIENT, &[Put("Z")]).remove(0),
-            is_served,
-        )
+        .then_reaches(contacts, first_put(NEW_CLIENT), is_served)
 }
 
 /// Returns the working leader and its term, if there is one. A working leader is connected to a

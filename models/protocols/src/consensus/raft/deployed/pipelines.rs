@@ -1,53 +1,32 @@
 //! The requests that a member makes for a client's pipeline: batches of commands in one session,
 //! and a read index for reads of its own store.
 
-use quorate_checker::check::Check;
 use quorate_checker::prefix::{N0, N1};
-use quorate_checker::property::Property;
-use quorate_checker::scope::observed;
-use quorate_checker::state::Snapshot;
-use quorate_checker::variant::{Make, Mutation};
-use quorate_machine::{Input, Outbox, State};
 use quorate_protocols::consensus::raft::server::{Call, Message, Server};
-use quorate_protocols::consensus::raft::{Command, Entry, Index, Operation, RequestId};
+use quorate_protocols::consensus::raft::{Command, Entry, Index, Operation};
 
 use super::super::abstraction::{Voters, reads, refinement};
-use super::super::history::call_id;
-use super::super::properties::LINEARIZABLE;
-use super::super::script::Op::Put;
+use super::super::clients::Op::{Batch, Put, ReadIndex};
+use super::super::clients::batch;
+use super::super::properties::is_unviolated;
+use super::bounds::{ServerBounds, challenged, checks_quorum, gives_up, servers};
 use super::forwarding::elected;
-use super::history::ServerHistory;
-use super::models::Builder;
+use super::history::{FRESH, ServerHistory};
 use super::transition_kinds::{ELECTIONS, VOTE_REQUESTS};
-use super::{BASE, CORRECT, Member, Model, Setup, calls, without};
-use crate::common::prelude::{name_of, with};
+use super::{DEPLOYED, Member, Model, without};
+use crate::common::prelude::*;
+use crate::common::properties::LINEARIZABLE;
 
 const IN_ORDER: Property = Property {
     name: "a pipeline takes effect in order",
     meaning: "A batch whose outcome was unknown never takes effect after a later batch of its \
         session.",
 };
-const FRESH: Property = Property {
-    name: "a read index covers earlier writes",
-    meaning: "A member answers a request for a read index only once it has applied all that was \
-        committed when it took the request.",
-};
 
 const OVERTAKEN: &str = "the second batch is committed without the first";
 const AWAITS: &str = "a follower waits until it has applied its read index";
 
 type Seen<'a> = Snapshot<'a, Member, ServerHistory>;
-
-/// A batch that sets x to this number, and then increments it.
-fn batch(number: u64) -> Operation {
-    let key = || "x".to_owned();
-    let value = number.to_string();
-    let operations = [
-        Operation::Put { key: key(), value },
-        Operation::Increment { key: key(), by: 1 },
-    ];
-    Operation::Batch(operations.into())
-}
 
 fn has_batch(entries: &[(Entry, impl Sized)], number: u64) -> bool {
     entries.iter().any(|(entry, _)| {
@@ -58,144 +37,114 @@ fn has_batch(entries: &[(Entry, impl Sized)], number: u64) -> bool {
     })
 }
 
-/// True if each member that has applied the second batch has the value which that batch leaves.
-fn is_in_order(state: &Seen<'_>) -> bool {
+/// Each member that has applied the second batch has the value which that batch leaves.
+fn is_in_order(state: &Seen<'_>) -> Result<(), Evidence> {
     let committed = &state.ghost.clients.cluster.committed;
-    state.running().all(|(_, node)| {
+    state.running().try_for_each(|(id, node)| {
         let raft = &node.volatile.raft;
         let applied = usize::try_from(raft.commit.0).map_or(0, |count| count.min(committed.len()));
-        let value = raft.store.values.get("x").map(String::as_str);
-        !has_batch(&committed[..applied], 20) || value == Some("21")
+        let value = raft.store.values.get("x").map_or("", String::as_str);
+        require!(
+            !has_batch(&committed[..applied], 20) || value == "21",
+            "{id} has applied the last batch of the session, which leaves x at \"21\", but x is \
+             {value:?}."
+        )
     })
 }
 
-fn pipeline(name: &str, make: Make<'_, Server>) -> Model {
-    let setup = Setup {
-        members: 2,
-        voters_min: 2,
-        candidates: &[&[0], &[1]],
-        checks_quorum: true,
-        gives_up: true,
-        ..BASE
-    };
-    let batches = [1, 2].map(|serial| Call::Command {
-        call_id: call_id(0, serial, 0),
-        request_id: RequestId::new(0, serial),
-        operation: batch(10 * serial),
-    });
-    elected(setup, name, make)
-        .client_at(N1, batches.to_vec())
+/// The follower forwards two batches of one session, gives each up at any time, and may be elected.
+fn pipeline() -> ServerBounds {
+    let cluster = servers(2)
+        .limit(challenged)
+        .limit(checks_quorum)
+        .limit(gives_up);
+    cluster.client_at(N1, [Batch(10), Batch(20)])
+}
+
+fn for_pipeline(model: Model) -> Model {
+    model
         .always(IN_ORDER, is_in_order)
         .sometimes(observed(OVERTAKEN), |seen| {
             let committed = &seen.ghost.clients.cluster.committed;
             has_batch(committed, 20) && !has_batch(committed, 10)
         })
-        .describe(
-            "as deployed: two members; the second forwards two batches of one session, gives each \
-             up at any time, and may be elected",
-        )
 }
 
-fn read_index(name: &str, make: Make<'_, Server>) -> Model {
-    let setup = Setup {
-        members: 2,
-        voters_min: 2,
-        rounds: 2,
-        gives_up: true,
-        ..BASE
-    };
-    let call_id = call_id(1, 1, 0);
-    let model = elected(setup, name, make)
+/// Either member asks for a read index during a write, and gives up at any time.
+fn read_index() -> ServerBounds {
+    servers(2)
+        .crashes_of(N1, 1)
+        .limit(gives_up)
+        .limit(|limits| limits.rounds = 2)
+        .client_at(N0, [Put("A")])
+        .client([ReadIndex])
+}
+
+fn for_read_index(model: Model) -> Model {
+    without(&[ELECTIONS, VOTE_REQUESTS], model)
         .refines(refinement::<Server>(Voters::Changing).and(reads::refinement()))
-        .client_at(N0, calls(0, &[Put("A")]))
-        .client(vec![Call::ReadIndex { call_id }])
-        .crashes(N1, 1)
-        .always(observed(FRESH), |seen| !seen.ghost.has_stale_read_index)
+        .always(observed(FRESH), is_unviolated(FRESH))
         .sometimes(AWAITS, |state| {
             let mut members = state.running();
             members.any(|(_, node)| !node.volatile.read_indices.is_empty())
         })
-        .describe(
-            "as deployed: two members; either asks for a read index during a write, and gives up \
-             at any time; the follower may crash",
-        );
-    without(&[ELECTIONS, VOTE_REQUESTS], model)
 }
 
-pub(super) fn models() -> Vec<Check> {
-    vec![
-        Check::holds(|| pipeline("deployed-pipeline", CORRECT)),
-        Check::holds(|| read_index("deployed-read-index", CORRECT)),
-    ]
+pub(super) fn add_models(suite: &mut Suite) {
+    let mut table = suite.table(elected).about(DEPLOYED);
+    table
+        .holds("deployed-pipeline", pipeline())
+        .with(for_pipeline);
+    table
+        .holds("deployed-read-index", read_index())
+        .with(for_read_index);
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Bug {
-    BatchInReverse,
-    LateBatchExecuted,
-    ReadIndexNotAwaited,
-}
-
-/// A check that `bug` violates `property` in `model`.
-#[track_caller]
-fn seeded(bug: Bug, model: Builder, property: Property, description: &'static str) -> Check {
-    Check::violates(property, move || {
-        model(&format!("server-{}", name_of(bug)), &with(bug)).describe(description)
-    })
-}
-
-pub(super) fn bugs() -> Vec<Check> {
-    vec![
-        seeded(
-            Bug::BatchInReverse,
-            pipeline,
-            LINEARIZABLE,
+pub(super) fn add_bugs(suite: &mut Suite) {
+    let mut table = suite.table(elected);
+    table
+        .bug(
+            "server-batch-in-reverse",
             "the operations of a forwarded batch are executed from the last to the first",
-        ),
-        seeded(
-            Bug::LateBatchExecuted,
-            pipeline,
-            IN_ORDER,
-            "a batch that arrives after a later one of its session is taken for a new one",
-        ),
-        seeded(
-            Bug::ReadIndexNotAwaited,
-            read_index,
-            FRESH,
-            "a follower reads as soon as the leader answers, whatever it has applied",
-        ),
-    ]
-}
-
-impl Mutation<Server> for Bug {
-    fn modify_input(
-        &self,
-        _: &Server,
-        state: &mut State<Server>,
-        mut input: Input<Server>,
-        _: &mut Outbox<Server>,
-    ) -> Option<Input<Server>> {
-        let Input::Message { message, .. } = &mut input else {
-            return Some(input);
-        };
-        match (self, message) {
-            (
-                Self::BatchInReverse,
-                Message::Forward(Call::Command {
-                    operation: Operation::Batch(operations),
-                    ..
-                }),
-            ) => *operations = operations.iter().rev().cloned().collect(),
-            (Self::LateBatchExecuted, Message::Forward(Call::Command { request_id, .. })) => {
-                if let Some(last) = state.volatile.raft.store.sessions.get(&request_id.client)
-                    && request_id.serial < last.serial
-                {
-                    request_id.serial = last.serial + 1;
-                }
+        )
+        .changes("server::execute")
+        .on_message(|_, _, message| {
+            if let Message::Forward(Call::Command { operation, .. }) = message
+                && let Operation::Batch(operations) = operation
+            {
+                *operations = operations.iter().rev().cloned().collect();
             }
-            (Self::ReadIndexNotAwaited, Message::ReadIndex(_, index)) => *index = Index(0),
-            _ => {}
-        }
-        Some(input)
-    }
+        })
+        .breaks(LINEARIZABLE, pipeline())
+        .with(for_pipeline);
+    table
+        .bug(
+            "server-late-batch-executed",
+            "a batch that arrives after a later one of its session is taken for a new one",
+        )
+        .changes("store::reply_if_known")
+        .on_message(|node, _, message| {
+            let sessions = &node.state.volatile.raft.store.sessions;
+            if let Message::Forward(Call::Command { request_id, .. }) = message
+                && let Some(last) = sessions.get(&request_id.client)
+                && request_id.serial < last.serial
+            {
+                request_id.serial = last.serial + 1;
+            }
+        })
+        .breaks(IN_ORDER, pipeline())
+        .with(for_pipeline);
+    table
+        .bug(
+            "server-read-index-not-awaited",
+            "a follower reads as soon as the leader answers, whatever it has applied",
+        )
+        .changes("server::read_index::answer_read_indices")
+        .on_message(|_, _, message| {
+            if let Message::ReadIndex(_, index) = message {
+                *index = Index(0);
+            }
+        })
+        .breaks(FRESH, read_index())
+        .with(for_read_index);
 }

@@ -9,10 +9,10 @@ use quorate_checker::property::Property;
 use quorate_protocols::consensus::raft::server::{Event, Message, Server, Timer};
 use quorate_protocols::consensus::raft::{self, MemberChange, Refusal, Role};
 
-use super::super::NEW_CLIENT;
-use super::{Model, calls, changes};
+use super::super::clients::{NEW_CLIENT, Op, calls, first_put};
+use super::super::history::OPERATOR;
+use super::Model;
 use crate::common::probes::{self, Probe};
-use crate::consensus::raft::script::Op::Put;
 
 pub(super) const KEEPS_PACE: Property = Property {
     name: "a learner that keeps pace is promoted",
@@ -66,7 +66,7 @@ fn has_learner(node: &Probe<Server>) -> bool {
 }
 
 fn write(leader: &mut Probe<Server>, number: u64) {
-    leader.call(calls(NEW_CLIENT + number, &[Put("Z")]).remove(0));
+    leader.call(first_put(NEW_CLIENT + number));
 }
 
 fn acknowledge_log(leader: &mut Probe<Server>) {
@@ -79,7 +79,7 @@ fn acknowledge_log(leader: &mut Probe<Server>) {
 }
 
 fn refusal_of_promotion(leader: &Probe<Server>) -> Option<Refusal> {
-    let call = changes(&[MemberChange::Promote(N1)]).remove(0);
+    let call = calls(OPERATOR, &[Op::Change(MemberChange::Promote(N1))]).remove(0);
     leader.clone().call(call).events.iter().find_map(|event| {
         let Event::Refused { refusal, .. } = event else {
             return None;

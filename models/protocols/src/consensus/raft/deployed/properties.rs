@@ -1,22 +1,18 @@
 //! The properties that a member has, as `quorate serve` runs it, besides those of Raft.
 
-use std::collections::BTreeSet;
-
 use quorate_checker::clocks::{Timed, TimedTimer};
-use quorate_checker::ghost::Ghost;
-use quorate_checker::property::Property;
-use quorate_checker::state::{NodeState, Snapshot};
 use quorate_machine::encoding::encode_unchecked;
-use quorate_machine::{NodeSet, State};
 use quorate_protocols::consensus::raft::server::{self, Message, Server, Timer};
 use quorate_protocols::consensus::raft::{
     self, Command, CurrentMembership, Entry, Flow, Index, Membership, Role, Snapshots,
 };
-use serde::Serialize;
 
 use super::super::leases::Timeouts;
-use super::super::properties::{HasHistory, HasRaft, Running, a_leader_committed, running};
+use super::super::properties::{
+    HasHistory, HasRaft, Running, a_leader_committed, committed_store, disks, running,
+};
 use super::Member;
+use crate::common::prelude::*;
 
 pub(super) const SNAPSHOTS: Property = Property {
     name: "snapshots and members match the log",
@@ -86,7 +82,7 @@ pub(super) fn snapshots_match_the_log<M: HasServer, G: HasHistory<M>>(
     snapshot: &Snapshot<'_, M, G>,
     first: NodeSet,
     clients_max: u32,
-) -> bool {
+) -> Result<(), Evidence> {
     let history = snapshot.ghost.as_ref();
     let committed = |last: Index| {
         let entries = (1..=last.0).zip(&history.committed);
@@ -96,14 +92,35 @@ pub(super) fn snapshots_match_the_log<M: HasServer, G: HasHistory<M>>(
         index: Index(0),
         membership: Membership::of(first),
     };
-    running(snapshot).all(|node| {
-        let durable = node.durable;
-        let last = durable.snapshot.position.index;
+    running(snapshot).try_for_each(|Running { id, durable, volatile }| {
+        let (last, store) = (durable.snapshot.position.index, &durable.snapshot.store);
+        let due = committed_store(history, id, last, clients_max)?;
+        require!(
+            *store == due,
+            "The snapshot of {id} has {store:?}, but the entries up to index {last:?} result in \
+             {due:?}."
+        )?;
+        let (members, due) = (durable.snapshot.members, latest_change(committed(last)));
+        require!(
+            members == due,
+            "The snapshot of {id} has the {}, but the entries up to index {last:?} result in the \
+             {}.",
+            in_words(members.unwrap_or(initial)),
+            in_words(due.unwrap_or(initial))
+        )?;
         let whole_log = committed(durable.log.base().index).chain(durable.log.entries());
-        history.store(last, clients_max).as_ref() == Some(&durable.snapshot.store)
-            && durable.snapshot.members == latest_change(committed(last))
-            && node.volatile.members == latest_change(whole_log).unwrap_or(initial)
+        let due = latest_change(whole_log).unwrap_or(initial);
+        require!(
+            volatile.members == due,
+            "{id} uses the {}, but its snapshot and its log result in the {}.",
+            in_words(volatile.members),
+            in_words(due)
+        )
     })
+}
+
+fn in_words(CurrentMembership { index, membership }: CurrentMembership) -> String {
+    format!("{membership:?} of index {index:?}")
 }
 
 /// The size of these values in a datagram or a journal, in bytes.
@@ -112,7 +129,11 @@ pub(super) fn encoded<T: Serialize>(values: impl IntoIterator<Item = T>) -> usiz
     values.into_iter().map(bytes).sum()
 }
 
-pub(super) fn is_bounded<M: HasServer>(server: &Server, state: &State<M>) -> bool {
+pub(super) fn is_bounded<M: HasServer>(
+    server: &Server,
+    id: NodeId,
+    state: &State<M>,
+) -> Result<(), Evidence> {
     let (
         Snapshots::Every {
             entries, kept_max, ..
@@ -120,70 +141,138 @@ pub(super) fn is_bounded<M: HasServer>(server: &Server, state: &State<M>) -> boo
         Flow::Pipelined { messages_max },
     ) = (server.raft.snapshots, server.raft.flow)
     else {
-        return false;
+        unreachable!("a deployed server has snapshots and pipelining");
+    };
+    let at_most = |what: &str, count: usize, most: usize| {
+        require!(
+            count <= most,
+            "{id} has {count} {what}, and its settings allow {most}."
+        )
     };
     let durable = &state.durable;
     let volatile = M::server(&state.volatile);
     let snapshot = durable.snapshot.position.index.0;
     let commit = volatile.raft.commit.0;
     let applied = (snapshot + 1..=commit).filter_map(|index| durable.log.get(Index(index)));
+    at_most(
+        "applied entries after its snapshot",
+        applied.clone().count(),
+        entries as usize - 1,
+    )?;
+    at_most(
+        "bytes of applied entries after its snapshot",
+        encoded(applied),
+        server.snapshot_bytes - 1,
+    )?;
     // A log may exceed `kept_bytes_max` by the entries between two snapshots, or by half the store
     // for a follower that catches up. In every model, the setting is larger than either.
     let kept = (1..=snapshot).filter_map(|index| durable.log.get(Index(index)));
-    let is_compacted = commit - snapshot < entries.into()
-        && encoded(applied) < server.snapshot_bytes
-        && encoded(kept) <= server.kept_bytes_max
-        && snapshot - durable.log.base().index.0 <= kept_max.into();
+    at_most(
+        "entries from before its snapshot",
+        kept.clone().count(),
+        kept_max as usize,
+    )?;
+    at_most(
+        "bytes of entries from before its snapshot",
+        encoded(kept),
+        server.kept_bytes_max,
+    )?;
 
     let messages_max = messages_max as usize;
-    let is_paced = match &volatile.raft.role {
-        Role::Leader(leader) => leader.progress.values().all(|progress| {
+    if let Role::Leader(leader) = &volatile.raft.role {
+        for progress in leader.progress.values() {
             let chunks = progress
                 .sending
-                .iter()
-                .map(|sending| sending.ahead.len() + 1)
-                .sum();
-            progress.in_flight.len().max(chunks) <= messages_max
-        }),
-        Role::Follower { .. } | Role::PreCandidate { .. } | Role::Candidate { .. } => {
-            volatile.origins.is_empty() && volatile.poll.is_none()
+                .as_ref()
+                .map_or(0, |sending| sending.ahead.len() + 1);
+            let messages = progress.in_flight.len().max(chunks);
+            at_most("messages in flight to one follower", messages, messages_max)?;
         }
-    };
-    let is_needed = |receiving: &raft::Receiving| {
-        commit < receiving.snapshot.position.index.0 && receiving.early.len() < messages_max
-    };
-    is_compacted
-        && is_paced
-        && volatile.raft.receiving.as_deref().is_none_or(is_needed)
-        && volatile.pending.len() <= server.raft.pending_max
+    } else {
+        require!(
+            volatile.origins.is_empty() && volatile.poll.is_none(),
+            "{id} does not lead, but keeps the forwarded calls {:?} and the poll {:?}.",
+            volatile.origins,
+            volatile.poll
+        )?;
+    }
+    if let Some(receiving) = &volatile.raft.receiving {
+        let position = receiving.snapshot.position;
+        require!(
+            commit < position.index.0,
+            "{id} keeps a part of the snapshot up to {position:?}, although it has committed \
+             index {commit}."
+        )?;
+        at_most(
+            "chunks that came early",
+            receiving.early.len(),
+            messages_max - 1,
+        )?;
+    }
+    at_most(
+        "pending calls",
+        volatile.pending.len(),
+        server.raft.pending_max,
+    )
 }
 
 /// Checks [`ONE_ENTRY`]. The check is valid only in a model in which no client retries.
-pub(super) fn has_no_repeated_command<M: HasServer>(nodes: &[&NodeState<M>]) -> bool {
-    let mut disks = nodes.iter().filter_map(|node| node.durable());
-    disks.all(|durable| {
+pub(super) fn has_no_repeated_command<M: HasServer>(
+    nodes: &[&NodeState<M>],
+) -> Result<(), Evidence> {
+    for (id, disk) in disks(nodes) {
         let mut seen = BTreeSet::new();
-        let mut commands = durable.log.entries().map(|entry| &entry.command);
-        commands.all(|command| *command == Command::NoOp || seen.insert(command))
-    })
+        for Entry { command, .. } in disk.log.entries() {
+            require!(
+                *command == Command::NoOp || seen.insert(command),
+                "The log of {id} has {command:?} twice."
+            )?;
+        }
+    }
+    Ok(())
 }
 
-/// True if a message is within the limits. A single entry, or a single piece of a snapshot, is
-/// always allowed, whatever its size.
+/// Checks [`MESSAGES`].
+pub(super) fn messages_fit<'a>(
+    server: &Server,
+    mut messages: impl Iterator<Item = Envelope<'a, Message>>,
+) -> Result<(), Evidence> {
+    messages.try_for_each(
+        |Envelope {
+             from, to, message, ..
+         }| {
+            let Some((count, count_max, bytes)) = oversize(server, message) else {
+                return Ok(());
+            };
+            let bytes_max = server.raft.batch_bytes_max;
+            Err(format!(
+            "{from} sends {to} {count} entries or pieces with {bytes} bytes in one message. The \
+             limits are {count_max} of them, and {bytes_max} bytes."
+        ).into())
+        },
+    )
+}
+
+/// True if a message is within the limits.
 pub(in crate::consensus::raft) fn message_fits(server: &Server, message: &Message) -> bool {
+    oversize(server, message).is_none()
+}
+
+/// For a message beyond the limits, the number of its entries or pieces, the limit on that number,
+/// and their bytes. A single entry, or a single piece of a snapshot, is allowed whatever its size.
+fn oversize(server: &Server, message: &Message) -> Option<(usize, u32, usize)> {
     let raft = &server.raft;
-    let fits = |count: usize, count_max: u32, bytes: usize| {
-        count <= 1 || count <= count_max as usize && bytes <= raft.batch_bytes_max as usize
-    };
-    if let Message::AppendEntries { entries, .. } = message {
-        fits(entries.len(), raft.batch_entries_max, encoded(entries))
+    let (count, count_max, bytes) = if let Message::AppendEntries { entries, .. } = message {
+        (entries.len(), raft.batch_entries_max, encoded(entries))
     } else if let Message::InstallSnapshot { chunk, .. } = message
         && let Snapshots::Every { pieces_max, .. } = raft.snapshots
     {
-        fits(chunk.pieces.len(), pieces_max, encoded(&chunk.pieces))
+        (chunk.pieces.len(), pieces_max, encoded(&chunk.pieces))
     } else {
-        true
-    }
+        return None;
+    };
+    let fits = count <= 1 || count <= count_max as usize && bytes <= raft.batch_bytes_max as usize;
+    (!fits).then_some((count, count_max, bytes))
 }
 
 /// True if a leader has committed its log, and no client request, message or snapshot transfer is

@@ -9,7 +9,9 @@ use quorate_protocols::consensus::raft::MemberChange::{AddLearner, Promote, Remo
 use quorate_protocols::consensus::raft::MemberChanges;
 use quorate_protocols::consensus::raft::server::{Call, Event, Server};
 
-use super::{Model, changes, transfer};
+use super::super::clients::{Op, calls};
+use super::super::history::OPERATOR;
+use super::Model;
 use crate::common::probes::{self, OUTSIDER, Probe};
 
 pub(super) const REFUSALS: Property = Property {
@@ -53,13 +55,8 @@ fn invalid_calls(member: &Probe<Server>) -> Vec<Call> {
         MemberChanges::Joint => invalid.extend(known.iter().map(Promote)),
     }
 
-    let mut calls = changes(&invalid);
     let successors = members.voters.difference(raft.me.into());
-    calls.extend(
-        nodes
-            .difference(successors)
-            .iter()
-            .map(|node| transfer(node.0)),
-    );
-    calls
+    let mut script: Vec<Op> = invalid.into_iter().map(Op::Change).collect();
+    script.extend(nodes.difference(successors).iter().map(Op::Transfer));
+    calls(OPERATOR, &script)
 }

@@ -5,16 +5,15 @@ use std::collections::VecDeque;
 
 use quorate_checker::prefix::{N0, N1, N2};
 use quorate_checker::property::Property;
+use quorate_checker::require;
 use quorate_checker::scope::of_nodes;
-use quorate_checker::state::NodeState;
 use quorate_machine::{Machine as _, NodeId};
 use quorate_protocols::consensus::raft::server::{Call, Message, Server, Timer};
 use quorate_protocols::consensus::raft::{self, Index, Role};
 
-use super::super::NEW_CLIENT;
-use super::super::script::Op::Put;
+use super::super::clients::{NEW_CLIENT, first_put};
+use super::Model;
 use super::properties::encoded;
-use super::{Member, Model, calls};
 use crate::common::probes::{self, Probe, Reaction};
 
 pub(super) const WINDOW: Property = Property {
@@ -73,7 +72,7 @@ fn entries_fit(leader: &Probe<Server>, follower: NodeId) -> bool {
                 },
             )
         } else {
-            let mut call = calls(NEW_CLIENT + step, &[Put("Z")]).remove(0);
+            let mut call = first_put(NEW_CLIENT + step);
             if let Call::Command { request_id, .. } = &mut call {
                 // An older request id would be refused, once sessions have expired.
                 request_id.since = leader.state.volatile.raft.commit.0;
@@ -123,17 +122,23 @@ fn chunks_fit(leader: &Probe<Server>, follower: NodeId) -> bool {
 pub(super) fn with_growing_timeouts(model: Model) -> Model {
     let member = model.machines().next().expect("a model has a node").clone();
     let usual = member.delay(&Timer::Raft(raft::Timer::Election)).start;
-    let is_patient = move |node: &NodeState<Member>| {
-        let follows_failure = node.up().is_some_and(|state| {
-            matches!(state.volatile.raft.role, Role::Candidate { .. })
-                && state.durable.term.0 > state.durable.log.last().term.0 + 1
-        });
-        let mut delays = node.timers().iter().map(|timer| member.delay(timer));
-        !follows_failure || delays.all(|delay| delay.start >= 2 * usual)
-    };
     model
         .always(of_nodes(GROWS), move |nodes| {
-            nodes.iter().all(|node| is_patient(node))
+            for (id, node) in (0..).map(NodeId).zip(nodes) {
+                let follows_failure = node.up().is_some_and(|state| {
+                    matches!(state.volatile.raft.role, Role::Candidate { .. })
+                        && state.durable.term.0 > state.durable.log.last().term.0 + 1
+                });
+                for timer in node.timers().iter().filter(|_| follows_failure) {
+                    let delay = member.delay(timer).start;
+                    require!(
+                        delay >= 2 * usual,
+                        "{id} campaigns after a failed election, and its timer {timer:?} may fire \
+                         after {delay:?}. That is less than twice the usual {usual:?}."
+                    )?;
+                }
+            }
+            Ok(())
         })
         .sometimes(ELECTED_LATE, |state| {
             let mut roles = state.running().map(|(_, node)| &node.volatile.raft.role);

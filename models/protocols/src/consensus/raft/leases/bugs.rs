@@ -1,103 +1,95 @@
 //! Seeded bugs of leases.
 
-#![expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "each seeded bug changes one thing and leaves the rest alone"
-)]
+use quorate_checker::prefix::N1;
+use quorate_protocols::consensus::raft::{Event, Message, Role, Timer};
 
-use quorate_checker::variant::Mutation;
-use quorate_machine::{Input, Machine as _, Outbox, Output, State};
-use quorate_protocols::consensus::raft::{Durable, Event, Message, Raft, Role, Timer, Volatile};
+use super::super::bugs::{is_timeout_now, sends};
+use super::{LEASE_EXCLUSIVE, model, reading, rounds, transferring, two_rivals};
+use crate::common::prelude::*;
+use crate::common::properties::LINEARIZABLE;
 
-use super::super::bugs::leader_mut;
-
-/// A seeded bug. The checks that [`super::bugs`] returns describe each bug.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Bug {
-    PromisesNothing,
-    CountsFromAnswer,
-    PromiseForgotten,
-    KeepsLease,
-    LeasesAgain,
-}
-
-impl Mutation<Raft> for Bug {
-    fn boot(
-        &self,
-        correct: &dyn Fn(&mut Durable, &mut Outbox<Raft>) -> Volatile,
-        durable: &mut Durable,
-        out: &mut Outbox<Raft>,
-    ) -> Volatile {
-        let mut volatile = correct(durable, out);
-        volatile.promised &= *self != Self::PromiseForgotten;
-        volatile
-    }
-
-    fn modify_input(
-        &self,
-        correct: &Raft,
-        state: &mut State<Raft>,
-        mut input: Input<Raft>,
-        out: &mut Outbox<Raft>,
-    ) -> Option<Input<Raft>> {
-        match (self, &mut input) {
-            (Self::PromisesNothing, Input::Message { message, .. }) => {
-                if let Message::RequestVote { .. } | Message::RequestPreVote { .. } = message {
-                    state.volatile.promised = false;
-                    if let Role::Follower { leader } = &mut state.volatile.role {
-                        *leader = None;
-                    }
+pub(super) fn add(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    table
+        .bug(
+            "lease-without-promises",
+            "a member that follows a leader votes for another all the same",
+        )
+        .changes("lease::make_lease_promise")
+        .on_message(|node, _, message| {
+            if let Message::RequestVote { .. } | Message::RequestPreVote { .. } = message {
+                node.state.volatile.promised = false;
+                if let Role::Follower { leader } = &mut node.state.volatile.role {
+                    *leader = None;
                 }
             }
-            (Self::LeasesAgain, Input::Timer(Timer::Transfer)) => {
-                correct.on_timer(state, Timer::Transfer, out);
-                if let Some(leader) = leader_mut(state) {
-                    leader.lease.given_up = false;
+        })
+        .breaks(LEASE_EXCLUSIVE, two_rivals());
+    table
+        .bug(
+            "lease-from-answer",
+            "a lease begins with the answer to its round, not with the round",
+        )
+        .changes("lease::begin")
+        .after_step(|node| {
+            for output in node.outputs.clone() {
+                if let Output::Event(Event::Leased { round }) = output {
+                    node.outputs.push(Output::SetTimer(Timer::Lease(round)));
                 }
-                return None;
             }
-            _ => {}
-        }
-        Some(input)
-    }
-
-    fn modify_output(
-        &self,
-        _: &Raft,
-        before: &State<Raft>,
-        state: &mut State<Raft>,
-        mut outputs: Vec<Output<Raft>>,
-    ) -> Vec<Output<Raft>> {
-        match self {
-            Self::CountsFromAnswer => {
-                let leased = outputs.iter().filter_map(|output| match output {
-                    Output::Event(Event::Leased { round }) => Some(Timer::Lease(*round)),
-                    _ => None,
+        })
+        .breaks(LEASE_EXCLUSIVE, rounds(1));
+    table
+        .bug(
+            "promise-forgotten",
+            "a member that restarts votes at once, whatever it promised before",
+        )
+        .changes("boot")
+        .after_boot(|node| node.volatile.promised = false)
+        .breaks(LEASE_EXCLUSIVE, two_rivals().crashes_of(N1, 1));
+    table
+        .bug(
+            "lease-kept-during-transfer",
+            "a leader keeps its lease after it has asked the transferee to campaign",
+        )
+        .changes("transfer::continue_transfer")
+        .after_step(|node| {
+            if node.outputs.iter().any(|sent| sends(sent, is_timeout_now))
+                && let Role::Leader(before) = &node.before.volatile.role
+                && let Role::Leader(leader) = &mut node.state.volatile.role
+            {
+                leader.lease = before.lease.clone();
+                node.outputs.retain(|output| {
+                    !matches!(
+                        output,
+                        Output::CancelTimer(Timer::Lease(_))
+                            | Output::Event(Event::LeaseEnded { .. })
+                    )
                 });
-                let again: Vec<_> = leased.map(Output::SetTimer).collect();
-                outputs.extend(again);
             }
-            Self::KeepsLease => {
-                let is_transfer = |output: &Output<Raft>| match output {
-                    Output::Send { message, .. } => matches!(message, Message::TimeoutNow { .. }),
-                    _ => false,
-                };
-                if outputs.iter().any(is_transfer)
-                    && let Role::Leader(before) = &before.volatile.role
-                    && let Some(leader) = leader_mut(state)
-                {
-                    leader.lease = before.lease.clone();
-                    outputs.retain(|output| {
-                        !matches!(
-                            output,
-                            Output::CancelTimer(Timer::Lease(_))
-                                | Output::Event(Event::LeaseEnded { .. })
-                        )
-                    });
-                }
+        })
+        .breaks(LEASE_EXCLUSIVE, transferring());
+    table
+        .bug(
+            "lease-after-transfer",
+            "a leader obtains leases after a transfer timed out, and the transferee campaigns late",
+        )
+        .changes("transfer::on_transfer_timeout")
+        .on_timer(|node, timer| {
+            if *timer == Timer::Transfer
+                && let Role::Leader(leader) = &mut node.state.volatile.role
+            {
+                leader.lease.given_up = false;
             }
-            _ => {}
-        }
-        outputs
-    }
+        })
+        .breaks(LEASE_EXCLUSIVE, transferring());
+    table
+        .bug(
+            "lease-drift-past-the-bound",
+            "the leader's clock loses more than the permitted drift",
+        )
+        .breaks(
+            LINEARIZABLE,
+            reading().limit(|limits| limits.excess_drift = 1),
+        );
 }

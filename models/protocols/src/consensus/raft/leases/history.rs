@@ -1,12 +1,13 @@
 //! The history of leases: their holders, the elections during a lease, and the drift of the clocks.
+//! A history of calls and replies has none of these.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use quorate_checker::clocks::{Timed, TimedEvent};
 use quorate_checker::ghost::Ghost;
-use quorate_checker::property::Property;
-use quorate_machine::{Machine, NodeId};
+use quorate_checker::require;
+use quorate_machine::{Machine, NodeId, NodeSet};
 use quorate_protocols::consensus::raft::{Call, Event, Reply, Timer};
 
 use super::super::history::{ClientHistory, History};
@@ -86,10 +87,6 @@ impl LeaseHistory {
         }
     }
 
-    pub(super) fn has_violated(&self, property: Property) -> bool {
-        self.clients.cluster.violated.of(property)
-    }
-
     /// Records a tick of a node's clock. The clocks have drifted too far if a follower has counted
     /// a whole election timeout while the leader, whose lease timer still runs, has counted less
     /// than the timeout minus the permitted drift.
@@ -146,11 +143,16 @@ impl LeaseHistory {
             Event::LeaseEnded { .. } => {
                 self.holders.remove(&node);
             }
-            Event::Elected { .. } => {
-                let is_against = self.holders.iter().any(|holder| *holder != node);
+            Event::Elected { term, .. } => {
+                let others = self.holders.iter().copied().filter(|other| *other != node);
+                let others: NodeSet = others.collect();
+                let is_exclusive = require!(
+                    others.is_empty(),
+                    "{node} is elected for {term:?}, while a lease is still held by {others}."
+                );
                 let violated = &mut self.clients.cluster.violated;
-                violated.note(is_against, LEASE_EXCLUSIVE);
-                self.has_successor |= self.was_leased && !is_against;
+                violated.check(LEASE_EXCLUSIVE, is_exclusive);
+                self.has_successor |= self.was_leased && others.is_empty();
             }
             Event::Replied { reply, .. } => {
                 self.has_read |= matches!(reply, Reply::Value(_)) && self.holders.contains(&node);
