@@ -7,9 +7,7 @@
 //! | a log | [`Log`] | [each item is there once](log::check) |
 
 use quorate_machine::CallId;
-use quorate_protocols::values::kv::{
-    FromOperation, IntoReply, Operation, Presence, Reply, RequestId,
-};
+use quorate_protocols::values::kv::{FromOperation, Operation, Presence, Reply, RequestId};
 use quorate_simulation::{Attempt, Rng, SystemUnderTest};
 
 pub mod linearizable;
@@ -178,13 +176,12 @@ pub fn call<C: FromOperation>(call_id: CallId, operation: Operation, context: C:
     C::from_operation(call_id, operation, context).expect("the store has this operation")
 }
 
-/// The reply in a store's event, unless it leaves the outcome unknown.
+/// The reply of a store to one operation, unless it leaves the outcome unknown.
 ///
 /// # Panics
 ///
 /// If the store reports that another command has the same request id. No client here reuses an id.
-pub fn reply(event: impl IntoReply) -> Option<Reply> {
-    let reply = event.into_reply()?;
+pub fn reply(reply: Reply) -> Option<Reply> {
     assert_ne!(reply, Reply::Conflict, "a request id names one command");
     if let Reply::Batch(replies) = &reply {
         return replies.first().cloned();

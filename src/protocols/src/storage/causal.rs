@@ -75,7 +75,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::values::clock::{Dot, Stamp, Vector};
-use crate::values::kv::{FromOperation, IntoReply, Operation, Reply};
+use crate::values::kv::{FromOperation, Operation};
 use crate::values::timeouts::spread;
 use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Codec, Machine, Map, NodeId, NodeSet, Outbox, Seq, State};
@@ -362,17 +362,6 @@ impl Event {
     pub fn token(&self) -> Option<&Vector> {
         match self {
             Self::Done { token, .. } | Self::Got { token, .. } => Some(token),
-            Self::Refused { .. } | Self::Sent(_) | Self::Delivered(_) => None,
-        }
-    }
-}
-
-impl IntoReply for Event {
-    fn into_reply(self) -> Option<Reply> {
-        match self {
-            Self::Done { .. } => Some(Reply::Done),
-            // A delete has left the empty value.
-            Self::Got { value, .. } => Some(Reply::Value(value.filter(|value| !value.is_empty()))),
             Self::Refused { .. } | Self::Sent(_) | Self::Delivered(_) => None,
         }
     }

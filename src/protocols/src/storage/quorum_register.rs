@@ -59,7 +59,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::values::kv::{self, FromOperation, IntoReply, Reply};
+use crate::values::kv::{self, FromOperation};
 use crate::values::timeouts::spread;
 use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Codec, Machine, Map, NodeId, NodeSet, Outbox, Quorums, State};
@@ -269,16 +269,6 @@ pub enum Event {
     },
     /// The client request did not start and has no effect.
     Refused { call_id: CallId, refusal: Refusal },
-}
-
-impl IntoReply for Event {
-    fn into_reply(self) -> Option<Reply> {
-        match self {
-            Self::Done { .. } => Some(Reply::Done),
-            Self::Got { value, .. } => Some(Reply::Value(value)),
-            Self::Refused { .. } => None,
-        }
-    }
 }
 
 /// Reason to refuse a client request.

@@ -16,7 +16,7 @@ mod calls;
 mod records;
 
 pub use batch::BATCH_REPLY_BYTES_MAX;
-pub use calls::{FromOperation, IntoReply};
+pub use calls::FromOperation;
 pub use records::{Record, Records, Seen};
 
 /// The maximum number of clients whose last command a deployed store remembers. That many records

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use quorate_checker_core::tooling::DynModel;
 use quorate_checker_core::value::DynValue;
-use quorate_machine::protocol::Answer;
+use quorate_machine::protocol::{Answer, Calls as _};
 use quorate_machine::{CallId, Machine, NodeId, NodeSet};
 
 use crate::Rng;
@@ -236,8 +236,7 @@ impl<S: SystemUnderTest> DynCluster for Cluster<'_, S> {
     }
 
     fn reply_in(&self, event: &DynValue) -> Option<DynValue> {
-        let event: &<S::Machine as Machine>::Event = event.typed();
-        self.system.reply(event.clone()).map(DynValue::new)
+        reply_in::<S>(event.typed()).map(DynValue::new)
     }
 
     fn operators_call(&self, rng: &mut Rng, node: NodeId, call_id: CallId) -> Option<DynValue> {
@@ -284,6 +283,19 @@ impl<S: SystemUnderTest> DynCluster for Cluster<'_, S> {
 
     fn observe_rest(&self) {
         self.observer.at_rest(&self.simulation);
+    }
+}
+
+/// The reply in an event that [answers](Machine::answered) a call with one, unless it leaves the
+/// outcome unknown.
+pub(crate) fn reply_in<S: SystemUnderTest>(
+    event: &<S::Machine as Machine>::Event,
+) -> Option<ReplyOf<S>> {
+    match S::Machine::answer(event.clone()) {
+        Answer::Reply(reply) => S::reply(reply, event),
+        Answer::Unknown => None,
+        // Only a request that reuses an id is refused by its reply, and no client here does.
+        Answer::Refused => panic!("a reply is no refusal: {event:?}"),
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Machine, NodeId, State};
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, reply_in};
 use crate::ms;
 use crate::system_under_test::{ReplyOf, SystemUnderTest};
 use crate::wait::Wait;
@@ -44,7 +44,7 @@ impl<S: SystemUnderTest> Cluster<'_, S> {
     pub fn await_reply(&mut self, limit: Duration, call_id: CallId) -> ReplyOf<S> {
         let event = self.await_answer(limit, call_id);
         let is_reply = S::Machine::answered(&event) == Some((call_id, Answer::Reply(())));
-        let reply = is_reply.then(|| self.system.reply(event.clone()));
+        let reply = is_reply.then(|| reply_in::<S>(&event));
         reply
             .flatten()
             .unwrap_or_else(|| panic!("{event:?} is no reply"))

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use quorate_checker_core::refinement::Oracle;
 use quorate_checker_core::variant::Mutation;
+use quorate_machine::protocol::Calls;
 use quorate_machine::{CallId, Machine, NodeId, NodeSet, State};
 
 use crate::Rng;
@@ -19,8 +20,8 @@ pub(crate) type ReplyOf<S> = <<S as SystemUnderTest>::Workload as Workload>::Rep
 /// A protocol, as the simulation knows it: its limits, its calls and answers, its operator's
 /// actions, and its guarantees. The faults, the clients and the checks are the simulation's.
 pub trait SystemUnderTest: Sync {
-    /// The machine of a node.
-    type Machine: Machine;
+    /// The machine of a node. Its clients get the answers that those of a deployed node get.
+    type Machine: Calls;
     /// The object that the protocol implements.
     type Workload: Workload;
     /// The check of the protocol's own properties, or `()` if the replies show them all.
@@ -66,9 +67,13 @@ pub trait SystemUnderTest: Sync {
     /// Translates an attempt of a client into a call.
     fn call(&self, attempt: Attempt<'_, Self>) -> <Self::Machine as Machine>::Call;
 
-    /// The reply in an event that [answers](Machine::answered) a client's call with one. Returns
-    /// `None` if the reply leaves the outcome unknown.
-    fn reply(&self, event: <Self::Machine as Machine>::Event) -> Option<ReplyOf<Self>>;
+    /// Converts the machine's [reply](Calls::answer) into that of the workload.
+    /// Returns `None` if it leaves the outcome unknown. The `event` may have more than a client
+    /// gets, such as the version of a value.
+    fn reply(
+        reply: <Self::Machine as Calls>::Reply,
+        event: &<Self::Machine as Machine>::Event,
+    ) -> Option<ReplyOf<Self>>;
 
     /// A random call of an operator at this member, such as a change of the members.
     fn operate(

@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 
 use quorate_checker::variant::Mutation;
+use quorate_machine::protocol::Calls;
 use quorate_machine::{CallId, Input, Machine, NodeSet, Outbox, State, handle};
 use quorate_simulation::{
     Adversary, Attempt, Bug, Guarantees, Member, Options, Rng, Simulated, Simulation,
@@ -120,7 +121,7 @@ pub(super) struct Watched<S: SystemUnderTest> {
 type OperationOf<S> = <<S as SystemUnderTest>::Workload as Workload>::Operation;
 type ReplyOf<S> = <<S as SystemUnderTest>::Workload as Workload>::Reply;
 
-impl<S: SystemUnderTest<Machine = M>, M: Machine> SystemUnderTest for Watched<S> {
+impl<S: SystemUnderTest<Machine = M>, M: Calls> SystemUnderTest for Watched<S> {
     type Machine = M;
     type Workload = S::Workload;
     type Observer = ();
@@ -163,8 +164,8 @@ impl<S: SystemUnderTest<Machine = M>, M: Machine> SystemUnderTest for Watched<S>
         })
     }
 
-    fn reply(&self, event: M::Event) -> Option<ReplyOf<S>> {
-        self.system.reply(event)
+    fn reply(reply: M::Reply, event: &M::Event) -> Option<ReplyOf<S>> {
+        S::reply(reply, event)
     }
 
     fn operate(&self, rng: &mut Rng, member: &Member<M>, call_id: CallId) -> Option<M::Call> {

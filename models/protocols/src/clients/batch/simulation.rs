@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use quorate_checker::refinement::Oracle;
-use quorate_protocols::clients::batch::{Batch, Call, Event, Outcome};
+use quorate_protocols::clients::batch::client::{self, TooLong};
+use quorate_protocols::clients::batch::{Batch, Call, Event};
 use quorate_simulation::{
     Attempt, Bug, Guarantees, Observer, Rng, Simulation, SystemUnderTest, Tolerance, ms,
 };
@@ -83,18 +84,12 @@ impl SystemUnderTest for SimulatedLog {
         }
     }
 
-    fn reply(&self, event: Event) -> Option<Reply> {
-        match event {
-            Event::Returned { outcome, .. } => Some(match outcome {
-                Outcome::Appended(position) => Reply::Appended(position),
-                Outcome::TooLong => Reply::Rejected,
-            }),
-            Event::Read { values, .. } => Some(Reply::Items(values)),
-            Event::Queued { .. }
-            | Event::Sent { .. }
-            | Event::Appended { .. }
-            | Event::Refused { .. } => None,
-        }
+    fn reply(reply: Result<client::Reply, TooLong>, _: &Event) -> Option<Reply> {
+        Some(match reply {
+            Ok(client::Reply::Appended(position)) => Reply::Appended(position),
+            Ok(client::Reply::Items(values)) => Reply::Items(values),
+            Err(TooLong) => Reply::Rejected,
+        })
     }
 
     fn serving(&self, cluster: &Simulation<Batch>) -> NodeSet {

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use quorate_checker::refinement::Oracle;
+use quorate_protocols::clients::cache::client::Reply;
 use quorate_protocols::clients::cache::{
     Age, Cache, Call, Demand, Durable, Event, Fallback, Need, Reach, Timer,
 };
@@ -91,28 +92,26 @@ impl SystemUnderTest for SimulatedCache {
         workload::call(attempt.call_id, operation, Demand { need, fallback })
     }
 
-    fn reply(&self, event: Event) -> Option<Observed> {
-        let mut reply = Observed::of([]);
-        if let Event::Got {
-            value,
-            version,
-            age,
-            ..
-        } = event
-        {
-            reply.values.extend(value);
-            reply.rank = Some([version.0, 0, 0]);
-            if age == Age::Current {
-                reply.freshness = Freshness::Current;
-            }
-        } else if let Event::Put {
-            reach: Reach::Store,
-            ..
-        } = event
-        {
-            reply.freshness = Freshness::OnlyStored;
+    fn reply(reply: Reply, event: &Event) -> Option<Observed> {
+        let (value, freshness) = match reply {
+            Reply::Got {
+                value,
+                age: Age::Current,
+            } => (value, Freshness::Current),
+            Reply::Got { value, .. } => (value, Freshness::Usual),
+            Reply::Put {
+                reach: Reach::Store,
+            } => (None, Freshness::OnlyStored),
+            Reply::Put { .. } => (None, Freshness::Usual),
+        };
+        let mut observed = Observed {
+            freshness,
+            ..Observed::of(value)
+        };
+        if let Event::Got { version, .. } = event {
+            observed.rank = Some([version.0, 0, 0]);
         }
-        Some(reply)
+        Some(observed)
     }
 
     fn serving(&self, cluster: &Simulation<Cache>) -> NodeSet {

@@ -16,7 +16,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use quorate_protocols::values::kv::{IntoReply, Operation, Reply};
+use quorate_protocols::values::kv::Operation;
 use quorate_simulation::{Anomaly, Record, Rng, Workload};
 use serde::{Deserialize, Serialize};
 
@@ -99,15 +99,6 @@ impl Observed {
             freshness: Freshness::Usual,
             rank: None,
         }
-    }
-
-    /// The reply in the event of a store that returns at most one value, without a rank.
-    pub fn in_event(event: impl IntoReply) -> Option<Self> {
-        Some(if let Reply::Value(value) = event.into_reply()? {
-            Self::of(value)
-        } else {
-            Self::of([])
-        })
     }
 }
 

@@ -136,8 +136,8 @@ impl SystemUnderTest for SimulatedPbft {
         }
     }
 
-    fn reply(&self, event: Event) -> Option<Reply> {
-        workload::reply(event)
+    fn reply(reply: Reply, _: &Event) -> Option<Reply> {
+        workload::reply(reply)
     }
 
     /// The node that is only a client knows no position for its request ids. They expire once

@@ -134,8 +134,8 @@ impl SystemUnderTest for SimulatedRaft {
         }
     }
 
-    fn reply(&self, event: Event) -> Option<Reply> {
-        workload::reply(event)
+    fn reply(reply: Reply, _: &Event) -> Option<Reply> {
+        workload::reply(reply)
     }
 
     fn operate(&self, rng: &mut Rng, member: &Member<Server>, call_id: CallId) -> Option<Call> {

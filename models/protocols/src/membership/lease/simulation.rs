@@ -98,7 +98,7 @@ impl SystemUnderTest for SimulatedLease {
         }
     }
 
-    fn reply(&self, _: Event) -> Option<()> {
+    fn reply(_: <Lease as Calls>::Reply, _: &Event) -> Option<()> {
         Some(())
     }
 

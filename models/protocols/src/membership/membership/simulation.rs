@@ -95,7 +95,7 @@ impl SystemUnderTest for SimulatedMembership {
         Call::Write { call_id, value }
     }
 
-    fn reply(&self, _: Event) -> Option<()> {
+    fn reply(_: <Membership as Calls>::Reply, _: &Event) -> Option<()> {
         Some(())
     }
 

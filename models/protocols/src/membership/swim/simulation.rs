@@ -93,7 +93,7 @@ impl SystemUnderTest for SimulatedSwim {
         Call::Members { call_id }
     }
 
-    fn reply(&self, _: Event) -> Option<()> {
+    fn reply(_: <Swim as Calls>::Reply, _: &Event) -> Option<()> {
         Some(())
     }
 

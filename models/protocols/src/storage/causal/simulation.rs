@@ -87,8 +87,11 @@ impl SystemUnderTest for SimulatedCausal {
         workload::call(attempt.call_id, attempt.operation.operation, token)
     }
 
-    fn reply(&self, event: Event) -> Option<Observed> {
-        Observed::in_event(event)
+    fn reply(reply: <Causal as Calls>::Reply, _: &Event) -> Option<Observed> {
+        // A delete has left the empty value.
+        Some(Observed::of(
+            reply.ok()?.value.filter(|value| !value.is_empty()),
+        ))
     }
 
     fn tolerance(&self, cluster: &Simulation<Causal>) -> Tolerance {

@@ -119,11 +119,8 @@ impl SystemUnderTest for SimulatedGossip {
         workload::call(attempt.call_id, operation, overwrites)
     }
 
-    fn reply(&self, event: Event) -> Option<Observed> {
-        Some(match event {
-            Event::Got { values, .. } => Observed::of(values),
-            Event::Done { .. } | Event::Refused { .. } => Observed::of([]),
-        })
+    fn reply(reply: <Gossip as Calls>::Reply, _: &Event) -> Option<Observed> {
+        Some(Observed::of(reply.ok()?.map_or_default(|got| got.values)))
     }
 
     fn tolerance(&self, cluster: &Simulation<Gossip>) -> Tolerance {

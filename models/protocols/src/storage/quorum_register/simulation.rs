@@ -61,8 +61,15 @@ impl SystemUnderTest for SimulatedRegister {
         workload::call(attempt.call_id, attempt.operation, ())
     }
 
-    fn reply(&self, event: Event) -> Option<Reply> {
-        workload::reply(event)
+    fn reply(reply: <Register as Calls>::Reply, event: &Event) -> Option<Reply> {
+        let is_put = matches!(event, Event::Done { .. });
+        reply.ok().map(|value| {
+            if is_put {
+                Reply::Done
+            } else {
+                Reply::Value(value)
+            }
+        })
     }
 
     fn tolerance(&self, cluster: &Simulation<Register>) -> Tolerance {

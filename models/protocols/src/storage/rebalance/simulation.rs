@@ -7,6 +7,7 @@ use quorate_checker::refinement::Oracle;
 use quorate_protocols::storage::database::{
     self, Accepted, CallContext, Hints, Limits, Phase, Stamp, Task, Tombstones, Turns, moment,
 };
+use quorate_protocols::storage::rebalance::client::Rejection;
 use quorate_protocols::storage::rebalance::{
     Call, Event, Message, Proposal, Rebalance, Stage, View,
 };
@@ -80,11 +81,8 @@ impl SystemUnderTest for SimulatedDatabase {
         Call::Database(workload::call(call_id, attempt.operation, context))
     }
 
-    fn reply(&self, event: Event) -> Option<Reply> {
-        let Event::Database(event) = event else {
-            return None;
-        };
-        workload::reply(event)
+    fn reply(reply: Result<Reply, Rejection>, _: &Event) -> Option<Reply> {
+        workload::reply(reply.ok()?)
     }
 
     fn operate(&self, rng: &mut Rng, member: &Member<Rebalance>, id: CallId) -> Option<Call> {
@@ -188,25 +186,29 @@ impl SystemUnderTest for SimulatedLastWriteWins {
         Call::Database(call)
     }
 
-    fn reply(&self, event: Event) -> Option<Observed> {
+    fn reply(reply: Result<Reply, Rejection>, event: &Event) -> Option<Observed> {
         let Event::Database(event) = event else {
             return None;
         };
-        // The translation into a reply would hide any further value.
-        if let database::Event::Read { values, .. } = &event {
+        // The reply would hide any further value.
+        if let database::Event::Read { values, .. } = event {
             assert!(values.len() <= 1, "one write wins: {event:?}");
         }
-        let stamp = event.stamp();
-        let rank = stamp.map(|stamp| {
+        let rank = event.stamp().map(|stamp| {
             [
                 stamp.time.physical,
                 stamp.time.counter.into(),
                 stamp.writer.0,
             ]
         });
+        let value = if let Reply::Value(value) = reply.ok()? {
+            value
+        } else {
+            None
+        };
         Some(Observed {
             rank,
-            ..Observed::in_event(event)?
+            ..Observed::of(value)
         })
     }
 

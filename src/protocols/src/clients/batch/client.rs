@@ -21,7 +21,7 @@ pub enum Request {
 }
 
 /// The reply to a [`Request`].
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reply {
     /// The item has this index in the log.
     Appended(u64),

@@ -26,7 +26,7 @@ pub enum Request {
 }
 
 /// The reply to a [`Request`].
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the fields are those of the events")]
 pub enum Reply {
     /// The result of a get.

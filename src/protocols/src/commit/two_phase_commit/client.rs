@@ -23,7 +23,7 @@ pub enum Request {
 }
 
 /// The reply to a [`Request`] that took effect.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reply {
     /// The transaction has committed.
     Committed,
@@ -32,19 +32,7 @@ pub enum Reply {
 }
 
 /// The reason why none of a transaction's writes takes effect.
-#[derive(
-    Clone,
-    Copy,
-    Debug,
-    PartialEq,
-    Eq,
-    PartialOrd,
-    Ord,
-    Hash,
-    Serialize,
-    Deserialize,
-    thiserror::Error,
-)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages explain the variants")]
 pub enum Rejection {
     #[error("the transaction was aborted, because a participant voted no or did not vote in time")]

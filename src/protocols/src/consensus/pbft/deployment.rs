@@ -11,11 +11,11 @@
 use alloc::sync::Arc;
 use core::hash::{Hash, Hasher};
 
-use crate::values::kv::{IntoReply as _, Operation, Reply, RequestId};
+use crate::values::kv::{Operation, Reply, RequestId};
 use crate::values::merkle::{Hasher as _, Sha256};
 use quorate_machine::protocol::{Answer, CallIds, Calls};
 use quorate_machine::signatures::{self, Signer};
-use quorate_machine::{Machine as _, NodeId, NodeSet, State};
+use quorate_machine::{NodeId, NodeSet, State};
 use serde::Serialize;
 
 use super::batching::is_too_large;
@@ -140,13 +140,20 @@ impl<K: Keys> Calls for Pbft<K> {
     }
 
     fn answer(event: Event) -> Answer<Reply> {
-        let is_refused = matches!(Self::answered(&event), Some((_, Answer::Refused)));
-        match event.into_reply() {
-            None if is_refused => Answer::Refused,
-            // The id was used for another request, so this one will never take effect.
-            Some(Reply::Conflict) => Answer::Refused,
-            None | Some(Reply::Forgotten) => Answer::Unknown,
-            Some(reply) => Answer::Reply(reply),
+        match event {
+            // After a conflict, the id belongs to another request, so this one never takes effect.
+            Event::Refused { .. }
+            | Event::Replied {
+                reply: Reply::Conflict,
+                ..
+            } => Answer::Refused,
+            Event::Replied { reply, .. } if reply != Reply::Forgotten => Answer::Reply(reply),
+            Event::Replied { .. }
+            | Event::Prepared { .. }
+            | Event::Executed { .. }
+            | Event::Stabilised { .. }
+            | Event::Transferred { .. }
+            | Event::Entered { .. } => Answer::Unknown,
         }
     }
 

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use super::statements::{Assignment, Batch, Checkpoint, Client, Sequence, View};
-use crate::values::kv::{IntoReply, Operation, Reply, RequestId};
+use crate::values::kv::{Operation, Reply, RequestId};
 use quorate_machine::CallId;
 
 /// A request from the application. The event that answers it repeats the `call_id`.
@@ -63,15 +63,6 @@ pub enum Event {
     Replied { call_id: CallId, reply: Reply },
     /// A client request was refused, and will have no effect.
     Refused { call_id: CallId, refusal: Refusal },
-}
-
-impl IntoReply for Event {
-    fn into_reply(self) -> Option<Reply> {
-        let Self::Replied { reply, .. } = self else {
-            return None;
-        };
-        Some(reply)
-    }
 }
 
 /// The reason why a client request was refused.

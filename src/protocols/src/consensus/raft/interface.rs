@@ -8,7 +8,6 @@ use super::{
     Application, Entry, Index, KeyValues, MemberChange, Operation, Outcome, Position, Raft,
     RequestId, Term,
 };
-use crate::values::kv::IntoReply;
 use quorate_machine::protocol::{Answer, CallIds, Calls};
 use quorate_machine::{CallId, Machine, NodeId, NodeSet, State};
 
@@ -101,11 +100,13 @@ impl<A: Application> Calls for Raft<A> {
     }
 
     fn answer(event: Event<A>) -> Answer<A::Reply> {
-        if let Some((_, Answer::Refused)) = Self::answered(&event) {
-            return Answer::Refused;
+        let answer = Self::answered(&event).map(|(_, answer)| answer);
+        match (answer, event) {
+            (Some(Answer::Refused), _) => Answer::Refused,
+            (_, Event::Replied { reply, .. }) if reply != A::FORGOTTEN => Answer::Reply(reply),
+            (_, Event::ReadIndex { .. }) => Answer::Reply(A::DONE),
+            _ => Answer::Unknown,
         }
-        let reply = event.into_reply().filter(|reply| *reply != A::FORGOTTEN);
-        reply.map_or(Answer::Unknown, Answer::Reply)
     }
 }
 
@@ -198,15 +199,6 @@ pub enum Event<A: Application = KeyValues> {
         /// An entry that this node has applied. No write that preceded the request is after it.
         index: Index,
     },
-}
-
-impl<A: Application> IntoReply<A::Reply> for Event<A> {
-    fn into_reply(self) -> Option<A::Reply> {
-        if let Self::Replied { reply, .. } = self {
-            return Some(reply);
-        }
-        matches!(self, Self::ReadIndex { .. }).then_some(A::DONE)
-    }
 }
 
 /// The reason why a client request was refused.

@@ -21,19 +21,7 @@ pub enum Request {
 }
 
 /// The error for a value that is never written.
-#[derive(
-    Clone,
-    Copy,
-    Debug,
-    PartialEq,
-    Eq,
-    PartialOrd,
-    Ord,
-    Hash,
-    Serialize,
-    Deserialize,
-    thiserror::Error,
-)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a value has at most {VALUE_BYTES_MAX} bytes")]
 pub struct TooLong;
 

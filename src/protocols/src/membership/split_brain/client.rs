@@ -19,19 +19,7 @@ pub enum Request {
 }
 
 /// The reason why a node may not serve, or why a change has not begun.
-#[derive(
-    Clone,
-    Copy,
-    Debug,
-    PartialEq,
-    Eq,
-    PartialOrd,
-    Ord,
-    Hash,
-    Serialize,
-    Deserialize,
-    thiserror::Error,
-)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages explain the variants")]
 pub enum Rejection {
     #[error("this node has stepped aside, and must not serve")]

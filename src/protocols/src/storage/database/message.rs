@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::{Accepted, Cell, Fence, Key, Level, Stamp, Value, Version};
 use crate::storage::expired_records::Excerpt;
 use crate::values::clock::Vector;
-use crate::values::kv::{self, FromOperation, IntoReply, Operation, RequestId};
+use crate::values::kv::{self, FromOperation, Operation, RequestId};
 use crate::values::merkle::keyed::Place;
 pub use crate::values::operation_id::OperationId;
 use quorate_machine::{CallId, Map, NodeId, NodeSet};
@@ -372,19 +372,6 @@ impl Event {
         match self {
             Self::Wrote { stamp, .. } | Self::Read { stamp, .. } => *stamp,
             Self::Replied { .. } | Self::Refused { .. } | Self::Failed { .. } => None,
-        }
-    }
-}
-
-/// A reply has at most one value. A client of a cluster that keeps siblings must take them from the
-/// event instead.
-impl IntoReply for Event {
-    fn into_reply(self) -> Option<kv::Reply> {
-        match self {
-            Self::Wrote { .. } => Some(kv::Reply::Done),
-            Self::Read { values, .. } => Some(kv::Reply::Value(values.into_iter().next())),
-            Self::Replied { reply, .. } => Some(reply),
-            Self::Refused { .. } | Self::Failed { .. } => None,
         }
     }
 }

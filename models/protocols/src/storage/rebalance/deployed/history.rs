@@ -14,8 +14,10 @@
 //! and forgets a request once it is answered.
 
 use quorate_checker::histories::Specification;
-use quorate_protocols::storage::database::{Call, Database, Event, Failure, Key, Value};
-use quorate_protocols::values::kv::{IntoReply as _, Reply, RequestId};
+use quorate_machine::protocol::Answer;
+use quorate_protocols::storage::database::{Call, Database, Event, Key, Value};
+use quorate_protocols::storage::rebalance::{self, Rebalance};
+use quorate_protocols::values::kv::{Reply, RequestId};
 
 use super::deployment::Stored;
 use crate::common::kv::OneStore;
@@ -230,25 +232,15 @@ impl Ghost<Variant<Database>> for OneMap {
             return self.violations.check(AS_ONE_MAP, Err(again.into()));
         };
         self.has_failure |= matches!(event, Event::Refused { .. } | Event::Failed { .. });
-        let answer = match event {
-            Event::Refused { .. }
-            | Event::Failed {
-                failure: Failure::NoEffect,
-                ..
-            } => None,
+        let answer = match Rebalance::answer(rebalance::Event::Database(event.clone())) {
+            Answer::Refused | Answer::Reply(Err(_)) => None,
             // The outcome is unknown, so the client request stays open.
-            Event::Failed { .. }
-            | Event::Replied {
-                reply: Reply::Forgotten,
-                ..
-            } => {
+            Answer::Unknown | Answer::Reply(Ok(Reply::Forgotten)) => {
                 let open = register.open.entry(call_id);
                 open.and_modify(|open| open.has_timed_out = true);
                 return;
             }
-            Event::Wrote { .. } | Event::Read { .. } | Event::Replied { .. } => {
-                event.clone().into_reply()
-            }
+            Answer::Reply(Ok(reply)) => Some(reply),
         };
         let is_explained = require!(
             register.end(call_id, answer.as_ref()),
