@@ -1,11 +1,14 @@
 //! The `main` function of a program for a protocol of your own.
 
+use std::fmt::Debug;
+use std::ops::Deref;
 use std::process::ExitCode;
 
 use quorate_checker::calls::ModelOf;
-use quorate_checker::check::{Check, Suite};
+use quorate_checker::check::{Check, Suite, Table};
 use quorate_checker::cli;
 use quorate_checker::tooling::DynModel;
+use quorate_machine::Machine;
 use quorate_machine::protocol::Protocol;
 #[cfg(feature = "proofs")]
 use quorate_prover::Specification;
@@ -13,7 +16,6 @@ use quorate_prover::Specification;
 use {
     crate::fault_tests,
     quorate_checker::calls::Answers,
-    quorate_machine::Machine,
     quorate_server::Service,
     quorate_server_simulation::{SeenNode, Simulation, Workload},
     quorate_udp::Deployment,
@@ -35,6 +37,9 @@ pub const DEPLOY_COMMANDS: &[&str] = &[
     "simulate-cluster",
     "nemesis",
 ];
+
+/// The exit status for bad usage.
+const INVALID: u8 = 2;
 
 /// Provides the whole `main` function of a protocol's program.
 pub trait Main: Sized {
@@ -74,12 +79,14 @@ pub trait Main: Sized {
     }
 }
 
-impl<P: Protocol> Main for ModelOf<P> {
-    fn main_with(self, others: impl IntoIterator<Item = Check>) -> ExitCode {
-        let original = std::sync::Arc::new(DynModel::clone(&self));
-        let others = others
-            .into_iter()
-            .map(|other| other.compared_with(&original));
+/// A model whose protocol a program can deploy.
+pub trait Deployable: Into<DynModel> + Deref<Target = DynModel> {
+    /// Runs the command line on `suite`. The commands that deploy use the protocol of this model.
+    fn main_of(self, suite: Suite) -> ExitCode;
+}
+
+impl<P: Protocol> Deployable for ModelOf<P> {
+    fn main_of(self, suite: Suite) -> ExitCode {
         #[cfg(feature = "deploy")]
         return main(|| {
             let sizes = self.len()..=64;
@@ -89,8 +96,8 @@ impl<P: Protocol> Main for ModelOf<P> {
                 .map(|node| node.machine().protocol.clone());
             let protocol = || first_protocol.clone().expect("a valid model has nodes");
             deploy(
-                self,
-                others,
+                &self,
+                suite,
                 std::convert::identity,
                 |name| Service::protocol(name, sizes, protocol()),
                 |name, nodes, workload| {
@@ -99,26 +106,68 @@ impl<P: Protocol> Main for ModelOf<P> {
             )
         });
         #[cfg(not(feature = "deploy"))]
-        main(|| check(self.into(), others))
+        main(|| check(suite))
     }
 }
 
 /// The program serves the state machine as `quorate` serves `raft`, with the same commands.
 #[cfg(feature = "protocols")]
-impl<S: StateMachine> Main for AnsweringModel<Replica<S>> {
-    fn main_with(self, others: impl IntoIterator<Item = Check>) -> ExitCode {
+impl<S: StateMachine> Deployable for AnsweringModel<Replica<S>> {
+    fn main_of(self, suite: Suite) -> ExitCode {
         #[cfg(feature = "deploy")]
         return main(|| {
             deploy(
-                self,
-                others,
+                &self,
+                suite,
                 fault_tests::as_replica::<S>,
                 quorate_server::state_machine::service::<S>,
                 fault_tests::simulate_state_machine::<S>,
             )
         });
         #[cfg(not(feature = "deploy"))]
-        main(|| check(self.into(), others))
+        main(|| check(suite))
+    }
+}
+
+impl<P: Protocol> Main for ModelOf<P> {
+    fn main_with(self, others: impl IntoIterator<Item = Check>) -> ExitCode {
+        let original = std::sync::Arc::new(DynModel::clone(&self));
+        let others = others
+            .into_iter()
+            .map(|other| other.compared_with(&original));
+        let suite = Suite::new(DynModel::clone(&self), others);
+        self.main_of(suite)
+    }
+}
+
+#[cfg(feature = "protocols")]
+impl<S: StateMachine> Main for AnsweringModel<Replica<S>> {
+    fn main_with(self, others: impl IntoIterator<Item = Check>) -> ExitCode {
+        let suite = Suite::new(DynModel::clone(&self), others);
+        self.main_of(suite)
+    }
+}
+
+/// The program checks the table's whole suite, and deploys the protocol of the table's first model
+/// under the name of the suite.
+impl<M, R, L, W> Main for Table<'_, M, R, L, W>
+where
+    M: Machine,
+    R: Clone + Debug + Send + Sync + 'static,
+    L: Clone + Debug + Default + Send + Sync + 'static,
+    W: Deployable + 'static,
+{
+    fn main_with(self, others: impl IntoIterator<Item = Check>) -> ExitCode {
+        let (mut suite, first) = self.into_suite();
+        suite.extend(others);
+        let Some(first) = first else {
+            eprintln!(
+                "{}: the table has no model: add one with `.holds(..)`",
+                cli::program()
+            );
+            return ExitCode::from(INVALID);
+        };
+        first.main_of(suite)
     }
 }
 
@@ -181,8 +230,8 @@ fn parser(suites: &[Suite]) -> clap::Command {
 /// `simulation` get the model's name, and the latter also its number of nodes.
 #[cfg(feature = "deploy")]
 fn deploy<M: Answers, D: Machine>(
-    model: AnsweringModel<M>,
-    others: impl IntoIterator<Item = Check>,
+    model: &AnsweringModel<M>,
+    suite: Suite,
     as_modelled: fn(SeenNode<D>) -> SeenNode<M>,
     service: impl FnOnce(&str) -> Service,
     simulation: impl FnOnce(&str, usize, Workload<M::Request>) -> Simulation,
@@ -194,8 +243,8 @@ fn deploy<M: Answers, D: Machine>(
         return command::fail(&Failure::Invalid(mistake.into()));
     }
     let nodes = model.len();
-    let workload = fault_tests::workload(&model, as_modelled);
-    let suites = [Suite::new(model.into(), others)];
+    let workload = fault_tests::workload(model, as_modelled);
+    let suites = [suite];
     let name = suites[0].name;
     let services = [service(name).under_any_name()];
     let parser = fault_command::add_commands(command::add_commands(parser(&suites), &services));
@@ -213,10 +262,7 @@ fn deploy<M: Answers, D: Machine>(
 
 /// Runs the checker's command line, and answers each of [`DEPLOY_COMMANDS`] with advice.
 #[cfg(not(feature = "deploy"))]
-fn check(model: DynModel, others: impl IntoIterator<Item = Check>) -> ExitCode {
-    /// The exit status for bad usage.
-    const INVALID: u8 = 2;
-
+fn check(suite: Suite) -> ExitCode {
     // The command is recognised before parsing, because only the server knows its arguments.
     if let Some(command) = command().filter(|word| DEPLOY_COMMANDS.contains(&word.as_str())) {
         eprintln!(
@@ -226,7 +272,7 @@ fn check(model: DynModel, others: impl IntoIterator<Item = Check>) -> ExitCode {
         );
         return ExitCode::from(INVALID);
     }
-    let suites = [Suite::new(model, others)];
+    let suites = [suite];
     let parser = parser(&suites).after_help(format!(
         "With the cargo feature `deploy` of quorate, there are also the commands {}.",
         DEPLOY_COMMANDS.join(", ")

@@ -8,6 +8,7 @@
 //! - The reductions that the models use must pass their soundness checks, and an audit in each
 //!   model.
 //! - The correct code must pass the trace of each seeded bug: see [`twins`].
+//! - A seeded bug names its function, and a property gives evidence: see [`declarations`].
 //! - The plain and the compiled definition of a step must agree: see [`definitions`].
 //! - Each pair of features of full Raft must share a model: see [`deployed`].
 //! - A model must recover, also after one more failure, or the book must say why not.
@@ -29,6 +30,7 @@
 
 mod chapter;
 mod counts;
+mod declarations;
 mod definitions;
 mod deployed;
 mod fault_names;
@@ -90,6 +92,7 @@ fn main() -> ExitCode {
     // The following tests read the stored traces, so they cannot run while `BLESS` writes those.
     tests.extend(twins::tests(&registry));
     tests.extend(definitions::tests(&registry));
+    tests.extend(declarations::tests(&registry));
     let mut first = documents(&registry);
     first.push(chapter::test(&registry));
     let tests: Vec<Trial> = first.into_iter().chain(tests).collect();

@@ -7,7 +7,7 @@ pub use std::time::Duration;
 
 pub use quorate_checker::action::Partition;
 pub use quorate_checker::check::{
-    After, Before, Bounds, BoundsOf, Bug, Check, Handling, SoundnessCheck, Suite, nodes,
+    After, Before, Bounds, BoundsOf, Bug, Handling, SoundnessCheck, Suite, call_of, nodes, numbered,
 };
 pub use quorate_checker::explanation::Evidence;
 pub use quorate_checker::ghost::Ghost;
@@ -16,18 +16,13 @@ pub use quorate_checker::property::{Property, Violations};
 pub use quorate_checker::require;
 pub use quorate_checker::scope::{observed, of_clients, of_nodes};
 pub use quorate_checker::state::{Envelope, NodeState, Snapshot, nobody_waits};
-pub use quorate_checker::variant::{Make, Mutation, Variant};
+pub use quorate_checker::variant::{Mutation, Variant};
+pub use quorate_machine::protocol::Calls;
 pub use quorate_machine::{CallId, Input, Machine, Map, NodeId, NodeSet, Outbox, Output, State};
 pub use quorate_papers_models::faults::{
     crashed, is_down, sometimes_cut_off, sometimes_partitioned,
 };
 pub use serde::{Deserialize, Serialize};
-
-/// Returns a [`Make`] (a function that wraps each machine of a model) that seeds `bug` into every
-/// node.
-pub fn with<M: Machine>(bug: impl Mutation<M> + Copy) -> impl Fn(M) -> Variant<M> + Sync {
-    move |correct| Variant::buggy(correct, bug)
-}
 
 /// Those of `nodes`, other than `server`, whose link to `server` works in both directions despite
 /// `partition`.
@@ -44,17 +39,4 @@ pub fn connected_to(server: NodeId, nodes: NodeSet, partition: &Partition) -> No
 pub fn joined(partition: &Partition, all: NodeSet) -> NodeSet {
     let has_link = |node: &NodeId| !connected_to(*node, all, partition).is_empty();
     all.iter().filter(has_link).collect()
-}
-
-/// Converts a seeded bug's name to kebab case, such as `NoRetry` to `no-retry`. This is the name of
-/// the bug's model, unless the model is [named](ClusterModel::named) otherwise.
-pub fn name_of(bug: impl fmt::Debug) -> String {
-    let mut name = String::new();
-    for letter in format!("{bug:?}").chars() {
-        if letter.is_uppercase() && !name.is_empty() {
-            name.push('-');
-        }
-        name.push(letter.to_ascii_lowercase());
-    }
-    name
 }

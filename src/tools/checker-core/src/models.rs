@@ -5,7 +5,6 @@
 //! answers.
 
 pub(crate) mod builder;
-mod call_history;
 pub mod calls;
 pub(crate) mod describe_bounds;
 pub(crate) mod dyn_model;

@@ -5,4 +5,5 @@ pub(crate) mod permutation;
 pub(crate) mod rng;
 pub(crate) mod round_trip;
 pub(crate) mod symbolic_keys;
+pub(crate) mod tree;
 pub mod value;

@@ -10,8 +10,6 @@
 
 mod assertions;
 mod audit;
-mod bounds;
-mod bug;
 mod counts;
 mod random_runs;
 mod reduction_savings;
@@ -34,8 +32,6 @@ use quorate_checker_core::tooling::DynModel;
 use serde::Serialize;
 
 pub use crate::check::assertions::Assertions;
-pub use crate::check::bounds::{Bounds, BoundsOf, nodes};
-pub use crate::check::bug::{After, Before, Booted, Bug, Handling};
 pub use crate::check::counts::Counts;
 pub use crate::check::random_runs::{FailingRun, Runs, Sampling};
 pub use crate::check::reduction_savings::{Count, Reductions};
@@ -43,6 +39,8 @@ pub use crate::check::report::{Engine, Report};
 pub use crate::check::search::Settings;
 pub use crate::check::soundness::SoundnessCheck;
 pub use crate::check::suite::{KinderNetwork, Suite};
+pub use crate::check::table::bounds::{Bounds, BoundsOf, call_of, nodes, numbered};
+pub use crate::check::table::bug::{After, Before, Booted, Bug, Handling};
 pub use crate::check::table::{Breaks, Holds, MakeModel, Row, Sound, Table};
 pub(crate) use crate::check::trace_search::Violation;
 use crate::engine::{Outcome, Subsumed};

@@ -16,7 +16,7 @@ pub use serde;
 pub use crate::Network;
 pub use crate::action::Partition;
 pub use crate::calls::{LINEARIZABLE, MachineOf, ModelOf, RETURNS, TOLERATES};
-pub use crate::check::{Assertions, Bounds, BoundsOf, Bug, Check, Handling, Suite, nodes};
+pub use crate::check::{Assertions, BoundsOf, Check, Handling, Suite, nodes};
 pub use crate::cli::Main;
 pub use crate::explanation::Evidence;
 pub use crate::ghost::{Ghost, NoGhost};

@@ -132,7 +132,7 @@ pub fn page(run: &Counterexample) -> String {
         page.paragraph(finding);
     }
     if !run.witnesses.is_empty() {
-        page.paragraph("These values bear on it:");
+        page.paragraph("The property is false because of this:");
         page.0.pop();
     }
     for witness in &run.witnesses {

@@ -1,8 +1,7 @@
 //! The properties of batching, and the model that has them.
 
-use quorate_machine::protocol::{CallIds, Calls as _};
 use quorate_protocols::clients::batch::client::Request;
-use quorate_protocols::clients::batch::{Batch, Call, Durable, Event, Volatile};
+use quorate_protocols::clients::batch::{Batch, Call, Event};
 
 use super::history::{ANSWERED_ONCE, BOUNDS, History, ITS_OWN, ORDER, READ, Reached};
 use super::{refinement, state_view};
@@ -42,7 +41,7 @@ pub(super) fn model(bounds: &BatchBounds, machine: fn(NodeId, NodeSet) -> Batch)
         .model(
             History::new(settings.clone()),
             |me| bounds.variant(machine(me, bounds.all())),
-            numbered(settings),
+            numbered_by_kind(settings),
         )
         .state_view(state_view::draw)
         .contacts(batchers)
@@ -74,25 +73,16 @@ pub(super) fn model(bounds: &BatchBounds, machine: fn(NodeId, NodeSet) -> Batch)
 }
 
 /// Makes the calls of each script. Appends are numbered from 0, and reads from 100.
-fn numbered(batch: Batch) -> impl FnMut(usize, &[Request]) -> Vec<Call> {
-    let state = State {
-        durable: Durable::default(),
-        volatile: Volatile::default(),
-    };
+fn numbered_by_kind(batch: Batch) -> impl FnMut(usize, &[Request]) -> Vec<Call> {
     let (mut appends, mut reads) = (0, 100);
-    move |client, script| {
-        let calls = script.iter().zip(1..).map(|(request, serial)| {
+    move |_, script| {
+        let calls = script.iter().map(|request| {
             let next = match request {
                 Request::Append { .. } => &mut appends,
                 Request::Read { .. } => &mut reads,
             };
-            let ids = CallIds {
-                call: *next,
-                client: client as u64,
-                serial,
-            };
             *next += 1;
-            batch.call(&state, ids, request.clone())
+            call_of(&batch, *next - 1, request.clone())
         });
         calls.collect()
     }

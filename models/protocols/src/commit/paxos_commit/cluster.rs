@@ -5,10 +5,7 @@
 
 use quorate_checker::bounds::Bound;
 use quorate_machine::Quorums;
-use quorate_machine::protocol::{CallIds, Calls as _};
-use quorate_protocols::commit::paxos_commit::{
-    Durable, PaxosCommit, Phase, Timeouts, Timer, Volatile,
-};
+use quorate_protocols::commit::paxos_commit::{PaxosCommit, Phase, Timeouts, Timer};
 use quorate_protocols::commit::two_phase_commit::VOTING_MAX;
 use quorate_protocols::commit::two_phase_commit::client::Request;
 
@@ -62,23 +59,7 @@ pub(super) fn model(bounds: &CommitBounds) -> Model {
         coordinators,
         last_round,
     } = bounds.limits;
-    let state = State {
-        durable: Durable::default(),
-        volatile: Volatile::default(),
-    };
-    let mut call_ids = 0..;
-    let calls = |client, script: &[Request]| {
-        let numbered = script.iter().zip(1..).zip(&mut call_ids);
-        let calls = numbered.map(|((request, serial), call)| {
-            let ids = CallIds {
-                call,
-                client: client as u64,
-                serial,
-            };
-            machine(NodeId(0), all).call(&state, ids, request.clone())
-        });
-        calls.collect()
-    };
+    let calls = numbered(machine(NodeId(0), all));
     let bounded = |me| {
         bounds
             .variant(machine(me, all))

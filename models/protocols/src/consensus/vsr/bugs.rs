@@ -5,9 +5,9 @@ use quorate_checker::calls::{RETURNS, RETURNS_ONCE};
 use quorate_checker::prefix::N2;
 use quorate_machine::handle;
 use quorate_machine::protocol::{Answer, Member, Numbered};
-use quorate_protocols::consensus::vsr::{Durable, Message, Status, Timer, Volatile, Vsr};
+use quorate_protocols::consensus::vsr::{Message, Status, Timer, Vsr};
 
-use super::limits::{clean_stops, crashing, views};
+use super::limits::{clean_stops, views};
 use super::prefixes::{after_all_stopped, after_forgotten_proposal, after_stale_vote};
 use super::properties::{
     FITS, LIVENESS, PATIENCE, REFUSALS, SURVIVE, has_majority, model, with_lasting_partitions,
@@ -62,7 +62,7 @@ fn of_recovery(suite: &mut Suite) {
         )
         .breaks(
             LINEARIZABLE,
-            crashing(quiet_views(two_clients(), 1), 1..3, 2),
+            quiet_views(two_clients(), 1).crashes_of(1..3, 2),
         )
         .with(after_forgotten_proposal);
     table
@@ -103,7 +103,7 @@ fn of_recovery(suite: &mut Suite) {
                 }
             }
         })
-        .breaks(SURVIVE, crashing(one_change(5), 2..4, 2))
+        .breaks(SURVIVE, one_change(5).crashes_of(2..4, 2))
         .with(after_stale_vote);
     table
         .bug("disk-lost", "a replica takes a restart for its first boot")
@@ -115,7 +115,7 @@ fn of_recovery(suite: &mut Suite) {
         .changes("on_start")
         .before_boot(|disk| disk.boots = disk.boots.min(1))
         .reads_obsolete_messages()
-        .breaks(SURVIVE, crashing(one_change(3), N2, 2));
+        .breaks(SURVIVE, one_change(3).crashes_of(N2, 2));
 }
 
 fn of_view_changes(suite: &mut Suite) {
@@ -265,8 +265,8 @@ fn of_stops_and_limits(suite: &mut Suite) {
                     .clone_from(&node.before.durable.saved);
             }
         })
-        .breaks(SURVIVE, crashing(one_change(3), N2, 2).limit(clean_stops))
-        .with(|model| model.with_bug(KeptAtBoot));
+        .after_boot(|node| node.durable.saved.clone_from(&node.before.saved))
+        .breaks(SURVIVE, one_change(3).crashes_of(N2, 2).limit(clean_stops));
 
     let mut table = suite.table(model);
     let full_log = || quiet_views(two_clients(), 1).set(small_log);
@@ -325,23 +325,5 @@ fn as_in_the_paper(which: Timer) -> impl Fn(&mut Before<'_, Member<Vsr>>, &mut T
             handle(&paper, node.state, Input::Timer(timer.clone()), node.out);
         }
         Handling::ignore_if(*timer == which)
-    }
-}
-
-/// The part of `keeps-saved-log` that needs the disk both before and after a boot.
-#[derive(Clone, Debug)]
-struct KeptAtBoot;
-
-impl Mutation<Member<Vsr>> for KeptAtBoot {
-    fn boot(
-        &self,
-        correct: &dyn Fn(&mut Durable, &mut Outbox<Member<Vsr>>) -> Volatile,
-        durable: &mut Durable,
-        out: &mut Outbox<Member<Vsr>>,
-    ) -> Volatile {
-        let saved = durable.saved.clone();
-        let volatile = correct(durable, out);
-        durable.saved = saved;
-        volatile
     }
 }

@@ -14,8 +14,6 @@ pub(super) struct Limits {
     /// The `Resend` timer fires only in the fault-free runs that check liveness. The network
     /// duplicates messages anyway, so the search lacks only the primary's heartbeats.
     no_heartbeats: bool,
-    /// The replicas that may crash, if not all may. See [`crashing`].
-    can_crash: Option<NodeSet>,
     /// A crash may also be a clean stop.
     clean_stops: bool,
 }
@@ -32,18 +30,11 @@ pub(super) fn clean_stops(limits: &mut Limits) {
     limits.clean_stops = true;
 }
 
-/// Use this in place of [`Bounds::crashes_of`], since the model must know who can crash.
-pub(super) fn crashing(bounds: VsrBounds, nodes: impl Into<NodeSet>, count: u32) -> VsrBounds {
-    let nodes = nodes.into();
-    let bounds = bounds.crashes_of(nodes, count);
-    bounds.limit(|limits| limits.can_crash = Some(nodes))
-}
-
 pub(super) fn can_crash(bounds: &VsrBounds) -> NodeSet {
     if bounds.crashes == 0 {
         return NodeSet::EMPTY;
     }
-    bounds.limits.can_crash.unwrap_or(bounds.all())
+    bounds.can_crash.unwrap_or(bounds.all())
 }
 
 /// Applies the limits of a row to its model.
@@ -52,7 +43,6 @@ pub(super) fn apply(mut model: Model, bounds: &VsrBounds) -> Model {
         last_view,
         no_heartbeats,
         clean_stops,
-        ..
     } = bounds.limits;
     if clean_stops {
         let words = format!("{} may save their state at any time", can_crash(bounds));

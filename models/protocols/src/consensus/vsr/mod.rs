@@ -19,7 +19,7 @@ mod state_view;
 pub use abstraction::SPECIFICATION;
 
 use crate::common::prelude::*;
-use limits::{Limits, clean_stops, crashing, no_heartbeats, views};
+use limits::{Limits, clean_stops, no_heartbeats, views};
 use prefixes::{after_all_stopped, after_overlap, after_stale_vote};
 use properties::{
     LOG_BYTES_MAX, PATIENCE, model, replying_after_a_restart, with_lasting_partitions,
@@ -116,7 +116,7 @@ fn models(suite: &mut Suite) {
     table
         .holds(
             "four-replicas",
-            crashing(at_primary(4, 1), 0..3, 1).limit(no_heartbeats),
+            at_primary(4, 1).crashes_of(0..3, 1).limit(no_heartbeats),
         )
         .with(without_forwarding);
     table
@@ -124,10 +124,10 @@ fn models(suite: &mut Suite) {
         .by_subsumption();
     let stopping = || one_change(3).limit(clean_stops);
     table
-        .holds("clean-stops", crashing(stopping(), N2, 2))
+        .holds("clean-stops", stopping().crashes_of(N2, 2))
         .by_subsumption();
     table
-        .holds("primary-stops", crashing(stopping(), N0, 1))
+        .holds("primary-stops", stopping().crashes_of(N0, 1))
         .by_subsumption();
     table
         .holds("all-stopped", all_stopping())
@@ -140,7 +140,7 @@ fn models(suite: &mut Suite) {
         .by_subsumption();
     let queued = at_backup().client_at(N1, increments(1));
     table
-        .holds("queued-calls", crashing(queued, N1, 1))
+        .holds("queued-calls", queued.crashes_of(N1, 1))
         .about("all calls at the backup n1")
         .with(replying_after_a_restart)
         .by_subsumption();
@@ -157,7 +157,7 @@ fn larger_models(suite: &mut Suite) {
     table
         .holds(
             "primary-crash",
-            crashing(quiet_views(two_clients(), 1), N0, 1),
+            quiet_views(two_clients(), 1).crashes_of(N0, 1),
         )
         .by_subsumption();
     table
@@ -180,14 +180,14 @@ fn larger_models(suite: &mut Suite) {
         )
         .by_subsumption();
     table
-        .holds("overlapping-recoveries", crashing(five(), 3..5, 2))
+        .holds("overlapping-recoveries", five().crashes_of(3..5, 2))
         .about("begins when one replica has restarted and recovered while another recovers")
         .with(|model| {
             after_all_calls_and_crashes(without_forwarding(after_overlap(model)))
                 .never(kind!(deliver Message::PrepareOk))
         });
     table
-        .holds("five-replicas", crashing(one_change(5), 2..4, 2))
+        .holds("five-replicas", one_change(5).crashes_of(2..4, 2))
         .about("begins when a vote is stale, since its sender has restarted")
         .with(|model| {
             after_all_calls_and_crashes(after_stale_vote(model))

@@ -10,9 +10,8 @@
 use quorate_checker::clocks::{Count, Timed, TimedEvent, Timing};
 use quorate_checker::refinement::REFINES;
 use quorate_checker::state::Client;
-use quorate_machine::protocol::{CallIds, Calls as _};
 use quorate_protocols::membership::lease::client::Request::{self, Acquire, Renew};
-use quorate_protocols::membership::lease::{Call, Durable, Event, Holder, Lease, Timer};
+use quorate_protocols::membership::lease::{Call, Durable, Event, Lease, Timer};
 
 mod abstraction;
 mod bugs;
@@ -195,20 +194,10 @@ fn lease(me: NodeId) -> Lease {
 
 /// The calls of a client, whose ids begin at ten times its index.
 fn calls(client: usize, script: &[Request]) -> Vec<Call> {
-    let state = State {
-        durable: Durable::default(),
-        volatile: Holder::default(),
-    };
-    let client = client as u64;
-    let call = |(place, request): (u64, &Request)| {
-        let ids = CallIds {
-            call: 10 * client + place,
-            client,
-            serial: place + 1,
-        };
-        lease(NodeId(0)).call(&state, ids, request.clone())
-    };
-    (0..).zip(script).map(call).collect()
+    let requests = (10 * client as CallId..).zip(script.iter().cloned());
+    requests
+        .map(|(id, request)| call_of(&lease(NodeId(0)), id, request))
+        .collect()
 }
 
 /// The model of a row, with all properties but [`PASSES_ON`].

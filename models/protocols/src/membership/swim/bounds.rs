@@ -10,8 +10,6 @@ pub(super) struct Limits {
     /// The maximum number of probes per boot of the first members. The others make none.
     pub(super) probes: &'static [u64],
     pub(super) crash: Crash,
-    /// The members that may restart, if not all may. They are those of `Bounds::crashes_of`.
-    pub(super) restarting: Option<NodeSet>,
     /// True if the last member is not in the group at first, and joins it through the first member.
     pub(super) last_joins: bool,
     pub(super) suspicion: Suspicion,
@@ -29,7 +27,6 @@ impl Default for Limits {
         Self {
             probes: &[],
             crash: Crash::Restart,
-            restarting: None,
             last_joins: false,
             suspicion: Suspicion::TimesOut,
             loses_all_messages: false,

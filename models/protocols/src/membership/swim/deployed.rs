@@ -17,9 +17,7 @@ use super::properties::{
     FREED, IN_TIME, REFUTED, RIGHT, detects_in_time, with_noticed_restart,
     with_permanent_partitions,
 };
-use super::{
-    Model, SwimBounds, client_leaves, members, model_of, restarting, with_calls, without_deaths,
-};
+use super::{Model, SwimBounds, client_leaves, members, model_of, with_calls, without_deaths};
 use crate::common::prelude::*;
 
 pub(super) fn add(suite: &mut Suite) {
@@ -81,7 +79,7 @@ fn of_small_groups(suite: &mut Suite) {
         .about("at any point one link or one member is cut off permanently")
         .with(|model| silent(with_permanent_partitions(model)));
     table
-        .holds("deployed-crash", restarting(N1, members(3, &[1])))
+        .holds("deployed-crash", members(3, &[1]).crashes_of(N1, 1))
         .with(with_noticed_restart);
     let four = members(4, &[1]).set(|swim| {
         swim.update_pings = 1;
@@ -123,7 +121,7 @@ fn of_large_groups(suite: &mut Suite) {
         });
     let ten = members(10, &[]).set(short_suspicions).limit(many_members);
     table
-        .holds("deployed-restart", restarting(N0, ten))
+        .holds("deployed-restart", ten.crashes_of(N0, 1))
         .about("n0 asks five others for their views")
         .with(|model| {
             late_announcements(without_deaths(model))

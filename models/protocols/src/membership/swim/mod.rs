@@ -47,12 +47,6 @@ fn members(count: usize, probes: &'static [u64]) -> SwimBounds {
     nodes(count).limit(|limits: &mut Limits| limits.probes = probes)
 }
 
-/// Lets only `member` crash and restart, once.
-fn restarting(member: NodeId, bounds: SwimBounds) -> SwimBounds {
-    let bounds = bounds.crashes_of(member, 1);
-    bounds.limit(|limits| limits.restarting = Some(member.into()))
-}
-
 /// A member that crashes never restarts.
 fn stops(limits: &mut Limits) {
     limits.crash = Crash::Stop;
@@ -121,7 +115,7 @@ fn models(suite: &mut Suite) {
     table
         .holds(
             "restart",
-            restarting(N2, members(3, &[1, 1])).set(no_updates),
+            members(3, &[1, 1]).crashes_of(N2, 1).set(no_updates),
         )
         .with(symmetric(2))
         .with(with_noticed_restart)
@@ -159,7 +153,7 @@ fn reductions(suite: &mut Suite) {
     table.sound(obsolete, "obsolete, three members", members(3, &[1]));
     let stopping = two().crashes_of(N1, 1).limit(stops);
     table.sound(obsolete, "obsolete, a permanent crash", stopping);
-    table.sound(obsolete, "obsolete, a restart", restarting(N1, two()));
+    table.sound(obsolete, "obsolete, a restart", two().crashes_of(N1, 1));
     table.sound(
         obsolete,
         "obsolete, partial views",

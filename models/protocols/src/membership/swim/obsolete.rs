@@ -14,7 +14,7 @@ pub(super) fn dropped(model: Model, bounds: &SwimBounds) -> Model {
         Crash::Stop => Crashes::Permanent,
         _ if bounds.crashes == 0 => Crashes::Restarts(NodeSet::EMPTY),
         Crash::Restart | Crash::EmptyDisk => {
-            Crashes::Restarts(bounds.limits.restarting.unwrap_or(bounds.all()))
+            Crashes::Restarts(bounds.can_crash.unwrap_or(bounds.all()))
         }
     };
     model.drop_obsolete(

@@ -2,7 +2,6 @@
 //! are judged as events happen.
 
 use quorate_checker::model::Draw;
-use quorate_machine::protocol::{CallIds, Calls as _};
 use quorate_protocols::storage::causal::client::Request;
 use quorate_protocols::storage::causal::{self, Call, Causal};
 use quorate_protocols::values::clock::{Dot, Vector};
@@ -115,15 +114,8 @@ pub(super) fn model(
 }
 
 /// The call for a request, which depends on nothing but its id.
-fn call(call: CallId, request: Request) -> Call {
-    let (durable, volatile) = Default::default();
-    let (client, serial) = (0, 1);
-    let ids = CallIds {
-        call,
-        client,
-        serial,
-    };
-    small(NodeId(0), NodeSet::first(1)).call(&State { durable, volatile }, ids, request)
+fn call(id: CallId, request: Request) -> Call {
+    call_of(&small(NodeId(0), NodeSet::first(1)), id, request)
 }
 
 /// A random client request without a token, on one of up to two keys.

@@ -2,7 +2,6 @@
 //! events happen.
 
 use quorate_checker::model::Draw;
-use quorate_machine::protocol::{CallIds, Calls as _};
 use quorate_protocols::storage::gossip::client::Request;
 use quorate_protocols::storage::gossip::{Call, Cell, Conflicts, Durable, Gossip};
 use quorate_protocols::values::clock::{Dot, Vector};
@@ -155,15 +154,8 @@ pub(super) fn model(bounds: &GossipBounds, machine: fn(NodeId, Group) -> Gossip)
 }
 
 /// The call for a request, which depends on nothing but its id.
-pub(super) fn call(call: CallId, request: Request) -> Call {
-    let (durable, volatile) = Default::default();
-    let (client, serial) = (0, 1);
-    let ids = CallIds {
-        call,
-        client,
-        serial,
-    };
-    Gossip::new(NodeId(0), Group::first(1)).call(&State { durable, volatile }, ids, request)
+pub(super) fn call(id: CallId, request: Request) -> Call {
+    call_of(&Gossip::new(NodeId(0), Group::first(1)), id, request)
 }
 
 /// A random client request like one of these.

@@ -12,7 +12,7 @@ use quorate_protocols::storage::rebalance::{
 use quorate_protocols::values::ring::{Member, Rack, Ring};
 
 use super::{
-    ENDS, History, IN_ORDER, Model, ROUNDS, call_of, is_quiescent, new_call, ring_change, stage_on,
+    ENDS, History, IN_ORDER, Model, ROUNDS, call_at, is_quiescent, new_call, ring_change, stage_on,
     state_view,
 };
 use crate::common::prelude::*;
@@ -181,7 +181,7 @@ pub(super) fn changing<G: Ghost<Variant<Database>>>(bounds: &RingBounds, calls: 
             .map(|call_id| Call::Change { call_id, proposal }),
         None => ids
             .next()
-            .map(|id| call_of(&first, id, now, request.clone())),
+            .map(|id| call_at(&first, id, now, request.clone())),
     };
     let script = |_, script: &[Request]| script.iter().filter_map(&mut call).collect();
     let may_abort = bounds.requests().filter_map(proposal).count() > 1;

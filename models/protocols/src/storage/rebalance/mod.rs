@@ -10,12 +10,9 @@
 //! for the log of steps. The models in `log` use the replicated log that `quorate serve` runs. The
 //! models in `deployed` have the server's settings, and several keys.
 
-use quorate_machine::protocol::{CallIds, Calls as _};
 use quorate_protocols::storage::database::{self, Conflicts, Database};
 use quorate_protocols::storage::rebalance::client::{Request, Timed};
-use quorate_protocols::storage::rebalance::{
-    Call, Durable, Rebalance, Stage, Step, View, Volatile,
-};
+use quorate_protocols::storage::rebalance::{Call, Durable, Rebalance, Stage, Step, View};
 use quorate_protocols::values::ring::Epoch;
 
 use crate::common::prelude::*;
@@ -98,19 +95,8 @@ fn leave(node: u64) -> Request {
 }
 
 /// The call with this id that the protocol's own client makes of a request, at the time `now`.
-fn call_of(machine: &Rebalance, call: CallId, now: u64, request: Request) -> Call {
-    let (durable, volatile) = (Durable::default(), Volatile::default());
-    let (client, serial) = (0, call);
-    let ids = CallIds {
-        call,
-        client,
-        serial,
-    };
-    machine.call(
-        &quorate_machine::State { durable, volatile },
-        ids,
-        Timed { now, request },
-    )
+fn call_at(machine: &Rebalance, id: CallId, now: u64, request: Request) -> Call {
+    call_of(machine, id, Timed { now, request })
 }
 
 /// Changes a setting of the database within the machine.

@@ -33,6 +33,7 @@ fn of_lamport_clocks(suite: &mut Suite) {
             "lamport-not-persisted",
             "Lamport clocks: the clock begins anew after a restart",
         )
+        .changes("self::timestamping::boot")
         .before_boot(|disk| disk.clock = Lamport::default())
         .breaks(CLOCK_CONDITION, two().crashes(1));
     table
@@ -81,6 +82,7 @@ fn of_vector_clocks(suite: &mut Suite) {
             "vector-not-persisted",
             "vector clocks: the clock begins anew after a restart",
         )
+        .changes("self::timestamping::boot")
         .before_boot(|disk| disk.clock = Vector::new())
         .breaks(STRONG_CLOCK_CONDITION, three().crashes(1));
 }
@@ -139,6 +141,7 @@ fn of_hybrid_clocks(suite: &mut Suite) {
             "hybrid-not-persisted",
             "hybrid clocks: the clock begins anew after a restart",
         )
+        .changes("self::timestamping::boot")
         .before_boot(|disk| disk.clock = Hybrid::default())
         .breaks(CLOCK_CONDITION, short(2).crashes(1));
 

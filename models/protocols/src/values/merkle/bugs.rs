@@ -81,6 +81,7 @@ fn of_followers(suite: &mut Suite) {
             "larger-is-newer",
             "of the heads of two clients the larger is taken for the newer, without proof",
         )
+        .changes("self::follower::compare")
         .on_message(mistakes(Relation::Unknown, Relation::Agree))
         .breaks(APPEND_ONLY, fork());
     table
@@ -88,10 +89,12 @@ fn of_followers(suite: &mut Suite) {
             "compares-only-sizes",
             "clients with heads of one size agree, whatever the roots",
         )
+        .changes("self::follower::compare")
         .on_message(mistakes(Relation::Forked, Relation::Agree))
         .breaks(AGREEMENT, fork());
     table
         .bug("no-gossip", "clients do not compare their heads")
+        .changes("self::follower::on_timer")
         .set(|follower| {
             if let Role::Client { peers } = &mut follower.role {
                 *peers = NodeSet::EMPTY;
@@ -106,6 +109,7 @@ fn of_followers(suite: &mut Suite) {
             "head-forgotten",
             "a client forgets its head in a crash, and accepts any as its first",
         )
+        .changes("self::follower::boot")
         .before_boot(|disk| disk.head = empty_head())
         .breaks(APPEND_ONLY, short().crashes_of(1..3, 1));
     table
@@ -113,6 +117,7 @@ fn of_followers(suite: &mut Suite) {
             "newer-is-a-fork",
             "two heads with different roots are taken for a fork, whatever their sizes",
         )
+        .changes("self::follower::compare")
         .on_message(mistakes(Relation::Unknown, Relation::Forked))
         .breaks(NEVER_ACCUSED, short());
     table
@@ -120,6 +125,7 @@ fn of_followers(suite: &mut Suite) {
             "equal-needs-a-proof",
             "clients with equal heads wait for a proof, which the log never sends",
         )
+        .changes("self::follower::compare")
         .on_message(mistakes(Relation::Agree, Relation::Unknown))
         .breaks(CATCHES_UP, short());
     table
@@ -191,6 +197,7 @@ fn of_readers(suite: &mut Suite) {
             "joined-fields",
             "the fields of an entry are joined by colons, which fields may contain",
         )
+        .changes("self::tree::encode")
         .set(|reader| reader.tree.joins_fields = true)
         .breaks(IN_PLACE, ambiguous);
     table
@@ -232,7 +239,7 @@ fn of_comparisons(suite: &mut Suite) {
             "follows-one-child",
             "of two children whose digests differ, a replica follows only the first",
         )
-        .changes("keyed::difference::KeyedTree::difference")
+        .changes("self::comparison::compare")
         .after_step(|node| {
             // A question has two places for each one that differs on the level above.
             if let Some((_, places)) = &mut node.state.volatile.asked {
@@ -254,6 +261,7 @@ fn of_comparisons(suite: &mut Suite) {
             "asks-once",
             "a replica never repeats a question that was lost",
         )
+        .changes("self::comparison::ask")
         .after_step(|node| {
             node.outputs
                 .retain(|output| !matches!(output, Output::SetTimer(_)));

@@ -11,9 +11,10 @@ use serde_content::{Data, Enum, Struct};
 
 use crate::faults::domains::Bounds;
 use crate::faults::message_shape::{Form, Layout, SIGNED_FIELDS, Shape, TypeName};
-use crate::faults::message_tree::{author, parts_of};
+use crate::faults::message_tree::author;
 use crate::values::permutation::{Content, content};
 use crate::values::symbolic_keys::{Symbolic, in_form};
+use crate::values::tree::parts_of;
 
 /// The most values that are built of one type or variant, before its conditions are applied.
 const VALUES_MAX: usize = 50_000;

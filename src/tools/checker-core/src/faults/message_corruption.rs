@@ -23,13 +23,12 @@ use quorate_machine::signatures::{is_genuine, sign};
 use quorate_machine::{NodeId, NodeSet, Signature};
 use serde_content::{Data, Number};
 
-use crate::faults::message_tree::{
-    AUTHOR, SIGNATURE, STATEMENT, author, decode, parts_mut, parts_of,
-};
+use crate::faults::message_tree::{AUTHOR, SIGNATURE, STATEMENT, author, decode};
 use crate::faults::tampering::Tampering;
 use crate::values::permutation::{Content, content, node_id, node_set};
 use crate::values::rng::Rng;
 use crate::values::symbolic_keys::{Symbolic, in_form};
+use crate::values::tree::{parts_mut, parts_of};
 use crate::values::value::{DynValue, fingerprint};
 
 /// The most values that the copies of one message have together. A copy costs time in proportion

@@ -5,6 +5,7 @@ use serde_content::Data;
 
 use crate::faults::message_shape::SIGNED_FIELDS;
 use crate::values::permutation::{Content, content, node_id};
+use crate::values::tree::parts_of;
 
 /// The positions of the parts of a `Signed`.
 pub(super) const AUTHOR: usize = 0;
@@ -19,62 +20,6 @@ pub(crate) fn decode<T: Value>(value: &Content) -> Option<T> {
 /// As [`decode`], but only if the tree is that of a `T`, and not merely of a type with like bytes.
 pub(super) fn decode_exactly<T: Value>(value: &Content) -> Option<T> {
     decode(value).filter(|decoded| content(decoded) == *value)
-}
-
-/// The parts of a value, in order. Those of a map alternate between keys and values.
-pub(crate) fn parts_of(value: &Content) -> Vec<&Content> {
-    let data = match value {
-        Content::Struct(value) => &value.data,
-        Content::Enum(value) => &value.data,
-        Content::Seq(parts) | Content::Tuple(parts) => return parts.iter().collect(),
-        Content::Map(entries) => {
-            return entries
-                .iter()
-                .flat_map(|(key, value)| [key, value])
-                .collect();
-        }
-        Content::Option(part) => return part.as_deref().into_iter().collect(),
-        Content::Unit
-        | Content::Bool(_)
-        | Content::Number(_)
-        | Content::Char(_)
-        | Content::String(_)
-        | Content::Bytes(_) => return Vec::new(),
-    };
-    match data {
-        Data::Unit => Vec::new(),
-        Data::NewType { value } => vec![value],
-        Data::Tuple { values } => values.iter().collect(),
-        Data::Struct { fields } => fields.iter().map(|(_, value)| value).collect(),
-    }
-}
-
-/// As [`parts_of`], for changing them.
-pub(super) fn parts_mut(value: &mut Content) -> Vec<&mut Content> {
-    let data = match value {
-        Content::Struct(value) => &mut value.data,
-        Content::Enum(value) => &mut value.data,
-        Content::Seq(parts) | Content::Tuple(parts) => return parts.iter_mut().collect(),
-        Content::Map(entries) => {
-            return entries
-                .iter_mut()
-                .flat_map(|(key, value)| [key, value])
-                .collect();
-        }
-        Content::Option(part) => return part.as_deref_mut().into_iter().collect(),
-        Content::Unit
-        | Content::Bool(_)
-        | Content::Number(_)
-        | Content::Char(_)
-        | Content::String(_)
-        | Content::Bytes(_) => return Vec::new(),
-    };
-    match data {
-        Data::Unit => Vec::new(),
-        Data::NewType { value } => vec![value],
-        Data::Tuple { values } => values.iter_mut().collect(),
-        Data::Struct { fields } => fields.iter_mut().map(|(_, value)| value).collect(),
-    }
 }
 
 /// The author of `value`, if that is a `Signed`.

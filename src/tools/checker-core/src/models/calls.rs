@@ -5,6 +5,8 @@
 //! unknown outcome. A client's *script* is its list of calls, and its *contacts* are the nodes that
 //! it may call.
 
+mod history;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +16,7 @@ use quorate_machine::protocol::{Answer, Member, Numbered, Protocol};
 use quorate_machine::{CallId, Machine, NodeId, NodeSet, Value};
 
 use crate::models::ClusterModel;
-pub use crate::models::call_history::{CallHistory, HistoryOf, OfCalls};
+pub use crate::models::calls::history::{CallHistory, HistoryOf, OfCalls};
 use crate::models::dyn_model::NamedEncoding;
 use crate::nodes::node::{DynMachine, downcast_machines, erase_machines};
 use crate::nodes::variant::Variant;

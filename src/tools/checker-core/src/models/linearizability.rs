@@ -1,6 +1,6 @@
 //! The property that the history of the clients' calls is linearizable.
 //!
-//! `call_history.rs` records that history, and the crate `quorate-linearizability` searches for an order.
+//! `calls/history.rs` records that history, and the crate `quorate-linearizability` searches for an order.
 
 use std::hash::Hash;
 use std::sync::Arc;

@@ -17,6 +17,7 @@ use quorate_machine::NodeId;
 use crate::models::DynModel;
 use crate::nodes::input::NodeInput;
 use crate::nodes::node::{Detail, DynNode, Effect};
+use crate::properties::explanation::is_recording;
 use crate::states::ghost::DynGhost;
 use crate::states::state::DynEnvelope;
 use crate::values::value::{DynValue, Shared, fingerprint};
@@ -220,7 +221,8 @@ impl Memo {
         seen: &Seen<'_>,
         compute: impl FnOnce() -> DynGhost,
     ) -> DynGhost {
-        if !self.enabled {
+        // A ghost gives its evidence only while it is computed.
+        if !self.enabled || is_recording() {
             return compute();
         }
         let key = (ghost.fingerprint(), fingerprint(seen));

@@ -22,9 +22,11 @@ use crate::nodes::input::{DynEnvelope, NodeInput, Outcomes, Turn};
 use crate::nodes::origins;
 use crate::nodes::panics::{Panic, quietly};
 use crate::nodes::watchdog::{Code, Running};
+use crate::values::permutation::{Content, content};
 use crate::values::round_trip::{
     Encoding, JournalFault, decode, encoding, replay_journal, round_trip,
 };
+use crate::values::tree::with_each_field_undone;
 use crate::values::value::{DynValue, Hashed, Shared, fingerprint};
 
 /// The state of one node of a model.
@@ -116,6 +118,7 @@ trait ErasedNode: Any + Send + Sync {
     fn durable_fingerprint(&self) -> u64;
     fn equal_parts(&self, other: &DynNode) -> [bool; 2];
     fn encodings(&self) -> [Encoding; 2];
+    fn trees(&self) -> [Option<Content>; 2];
     fn with_part(&self, part: usize, bytes: &[u8]) -> Option<DynNode>;
     fn round_trip_durable(&self) -> Result<(), String>;
     fn round_trip_volatile(&self) -> Result<(), String>;
@@ -202,6 +205,11 @@ impl<M: Machine> ErasedNode for Hashed<NodeState<M>> {
             self.value.durable().map_or(Ok(Vec::new()), encoding),
             volatile.map_or(Ok(Vec::new()), encoding),
         ]
+    }
+
+    fn trees(&self) -> [Option<Content>; 2] {
+        let volatile = self.value.up().map(|state| content(&state.volatile));
+        [self.value.durable().map(content), volatile]
     }
 
     fn with_part(&self, part: usize, bytes: &[u8]) -> Option<DynNode> {
@@ -327,10 +335,18 @@ impl DynNode {
         self.0.encodings().map(Result::unwrap_or_default)
     }
 
-    /// This node with other bytes in place of one of its [encoded parts](Self::encoded_parts).
-    /// Returns `None` unless the bytes encode such a part.
-    pub fn with_part(&self, part: usize, bytes: &[u8]) -> Option<Self> {
-        self.0.with_part(part, bytes)
+    /// For each field in which this node differs from `earlier`, a copy of this node in which that
+    /// field alone has its earlier value.
+    pub fn with_each_change_undone(&self, earlier: &Self) -> Vec<Self> {
+        let mut copies = Vec::new();
+        for (part, trees) in self.0.trees().iter().zip(earlier.0.trees()).enumerate() {
+            if let (Some(new), Some(old)) = trees {
+                let undone = with_each_field_undone(new, &old).into_iter();
+                let encoded = undone.filter_map(|tree| postcard::to_vec(&tree).ok());
+                copies.extend(encoded.filter_map(|bytes| self.0.with_part(part, &bytes)));
+            }
+        }
+        copies
     }
 }
 

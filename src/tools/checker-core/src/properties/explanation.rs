@@ -100,6 +100,11 @@ fn give(evidence: Evidence) {
     GIVEN.with_borrow_mut(|all| all.as_mut().map(|all| all.push(evidence)));
 }
 
+/// True while a trace replays a run, to get the evidence of its history variable.
+pub(crate) fn is_recording() -> bool {
+    RECORDED.with_borrow(Option::is_some)
+}
+
 /// Keeps the evidence of a history variable for the trace that is being printed, if there is one.
 pub(crate) fn record(property: &'static str, evidence: Evidence) {
     RECORDED.with_borrow_mut(|all| all.as_mut().map(|all| all.push((property, evidence))));

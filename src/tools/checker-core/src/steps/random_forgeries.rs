@@ -3,15 +3,14 @@
 
 use quorate_machine::Signature;
 
-use crate::faults::message_tree::{
-    SIGNATURE, STATEMENT, bare_signatures, decode, each_signed, parts_of,
-};
+use crate::faults::message_tree::{SIGNATURE, STATEMENT, bare_signatures, decode, each_signed};
 use crate::faults::tampering::Tampering;
 use crate::models::DynModel;
 use crate::states::action::Action;
 use crate::states::state::{DynEnvelope, DynNode, ModelState};
 use crate::states::transition_kind::TransitionKind;
 use crate::values::permutation::Content;
+use crate::values::tree::parts_of;
 use crate::values::value::{DynValue, fingerprint};
 
 impl DynModel {

@@ -9,7 +9,9 @@ use std::sync::Arc;
 
 use foldhash::quality::{FixedState, FoldHasher};
 
+use crate::values::permutation::{Content, content};
 use crate::values::round_trip::{Encoding, encoding, round_trip};
+use crate::values::tree::hash_without_numbers;
 
 /// The content hash of a value: a pure function of the value, equal in every run, thread and build.
 ///
@@ -126,6 +128,7 @@ trait Erased: Any + fmt::Debug + Send + Sync {
     fn compare(&self, other: &dyn Any) -> Ordering;
     fn hash_into(&self, hasher: &mut dyn Hasher);
     fn encoding(&self) -> Encoding;
+    fn tree(&self) -> Content;
     fn round_trip(&self) -> Result<(), String>;
 }
 
@@ -141,6 +144,10 @@ impl<T: quorate_machine::Value> Erased for T {
 
     fn encoding(&self) -> Encoding {
         encoding(self)
+    }
+
+    fn tree(&self) -> Content {
+        content(self)
     }
 
     fn round_trip(&self) -> Result<(), String> {
@@ -170,6 +177,13 @@ impl DynValue {
     /// The encoding of the value on the wire.
     pub fn encode(&self) -> Vec<u8> {
         self.encoding().expect(ENCODABLE)
+    }
+
+    /// A hash that is equal for values which differ only in numbers, such as terms or ids.
+    pub fn shape(&self) -> u64 {
+        let mut hasher = hasher();
+        hash_without_numbers(&self.0.tree(), &mut hasher);
+        hasher.finish()
     }
 
     pub(crate) fn encoding(&self) -> Encoding {

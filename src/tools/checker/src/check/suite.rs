@@ -54,7 +54,11 @@ impl Suite {
 
     /// The correct function that a seeded bug of this suite changes, if the bug names one.
     pub fn function_changed_by(&self, bug: &Check) -> Option<Function> {
-        Some(Function::at(self.source, bug.function?))
+        let path = bug.function?;
+        Some(match path.strip_prefix("self::") {
+            Some(path) => Function::at(self.declared_at.file(), path),
+            None => Function::at(self.source, path),
+        })
     }
 
     /// Creates a suite that takes its name from the model `first`. `others` are further models and
@@ -68,16 +72,10 @@ impl Suite {
         } else {
             ""
         };
-        let all = [Check::holds(move || first.clone())]
-            .into_iter()
-            .chain(others);
-        let (bugs, models) =
-            all.partition(|check| matches!(check.expected, Expected::Violates { .. }));
-        Self {
-            models,
-            bugs,
-            ..Self::named(name, summary)
-        }
+        let mut suite = Self::named(name, summary);
+        suite.models.push(Check::holds(move || first.clone()));
+        suite.extend(others);
+        suite
     }
 
     /// Adds *narrations*, hand-written explanations, to the counterexamples of the seeded bugs
@@ -143,6 +141,18 @@ impl Suite {
     /// The model or the seeded bug of this name.
     pub fn check(&self, name: &str) -> Option<&Check> {
         self.checks().find(|check| check.name() == name)
+    }
+}
+
+/// Adds each check to the models or to the seeded bugs, by what it expects.
+impl Extend<Check> for Suite {
+    fn extend<I: IntoIterator<Item = Check>>(&mut self, checks: I) {
+        for check in checks {
+            match check.expected {
+                Expected::Unpinned | Expected::Holds(_) => self.models.push(check),
+                Expected::Violates { .. } => self.bugs.push(check),
+            }
+        }
     }
 }
 

@@ -1,14 +1,19 @@
 //! The models and the seeded bugs of a suite, as the rows of a table.
 
+pub(super) mod bounds;
+pub(super) mod bug;
+
+use std::any::Any;
 use std::fmt::Debug;
 use std::marker::PhantomData;
+use std::panic::Location;
 use std::sync::{Arc, OnceLock};
 
 use quorate_checker_core::tooling::DynModel;
 use quorate_machine::Machine;
 
-use crate::check::bounds::Bounds;
-use crate::check::bug::Bug;
+use crate::check::table::bounds::Bounds;
+use crate::check::table::bug::Bug;
 use crate::check::{Check, Depth, Expected, SoundnessCheck, Suite};
 use crate::property::Property;
 
@@ -65,13 +70,15 @@ pub struct Table<'s, M: Machine, R, L, W> {
     model: Arc<dyn Fn(&Bounds<M, R, L>) -> W + Send + Sync>,
     /// The argument of [`Table::about`].
     about: Option<&'static str>,
+    /// Builds the model of the first row that must hold.
+    first: Option<MakeEither<W>>,
 }
 
 /// A function that builds the model of a row.
 pub type MakeModel<W> = Box<dyn Fn() -> W + Send + Sync>;
 
 /// As [`MakeModel`], with or without the row's seeded bug.
-type MakeEither<W> = Box<dyn Fn(Seeding) -> W + Send + Sync>;
+type MakeEither<W> = Arc<dyn Fn(Seeding) -> W + Send + Sync>;
 
 #[derive(Clone, Copy)]
 enum Seeding {
@@ -90,6 +97,7 @@ impl Suite {
             suite: self,
             model: Arc::new(model),
             about: None,
+            first: None,
         }
     }
 
@@ -169,6 +177,13 @@ where
         self.row(name, Arc::new(bounds), Kind::Sound { check, is_refuted })
     }
 
+    /// Ends the table, and takes its suite. Also returns the model of the table's first row that
+    /// must hold, which a program deploys.
+    pub fn into_suite(self) -> (Suite, Option<W>) {
+        let suite = std::mem::replace(self.suite, Suite::named("", ""));
+        (suite, self.first.map(|make| make(Seeding::AsDeclared)))
+    }
+
     fn row<K>(
         &mut self,
         name: &'static str,
@@ -193,7 +208,8 @@ where
         };
         Row {
             suite: self.suite,
-            pending: Some((entry, Box::new(make))),
+            first: &mut self.first,
+            pending: Some((entry, Arc::new(make))),
             kind: PhantomData,
         }
     }
@@ -230,6 +246,7 @@ where
 /// A row of a [`Table`], which becomes a check at the end of its statement. `K` is its kind.
 pub struct Row<'t, W: Into<DynModel> + 'static, K> {
     suite: &'t mut Suite,
+    first: &'t mut Option<MakeEither<W>>,
     /// This is `None` only while the row is changed or dropped.
     pending: Option<(Entry, MakeEither<W>)>,
     kind: PhantomData<K>,
@@ -251,7 +268,7 @@ impl<W: Into<DynModel> + 'static, K> Row<'_, W, K> {
     /// [`ClusterModel`](crate::model::ClusterModel).
     pub fn with(mut self, change: impl Fn(W) -> W + Send + Sync + 'static) -> Self {
         self.pending = self.pending.take().map(|(entry, make)| {
-            let changed: MakeEither<W> = Box::new(move |seeding| change(make(seeding)));
+            let changed: MakeEither<W> = Arc::new(move |seeding| change(make(seeding)));
             (entry, changed)
         });
         self
@@ -309,7 +326,10 @@ impl<W: Into<DynModel> + 'static> Row<'_, W, Sound> {
 impl<W: Into<DynModel> + 'static, K> Drop for Row<'_, W, K> {
     fn drop(&mut self) {
         if let Some((entry, make)) = self.pending.take() {
-            entry.add_to(self.suite, Box::new(move |seeding| make(seeding).into()));
+            if let Kind::Holds { .. } = entry.kind {
+                self.first.get_or_insert_with(|| Arc::clone(&make));
+            }
+            entry.add_to(self.suite, Arc::new(move |seeding| make(seeding).into()));
         }
     }
 }
@@ -341,11 +361,11 @@ enum Kind {
 struct Seeded {
     property: &'static str,
     about: &'static str,
-    declared_at: &'static std::panic::Location<'static>,
+    declared_at: &'static Location<'static>,
     function: Option<&'static str>,
     has_settings: bool,
     reads_obsolete_messages: bool,
-    bug: Arc<dyn std::any::Any + Send + Sync>,
+    bug: Arc<dyn Any + Send + Sync>,
 }
 
 impl Entry {

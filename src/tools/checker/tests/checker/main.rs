@@ -14,5 +14,6 @@ mod permanent_partitions;
 mod saved_traces;
 mod search_and_random_runs;
 mod signatures;
+mod tables;
 mod traces;
 mod user_mistakes;

@@ -1,7 +1,7 @@
 //! Small protocols that tell the networks apart, with counts and traces that were derived by hand.
 
 use quorate_checker::check::Sampling;
-use quorate_checker::check::{self, Report, Settings};
+use quorate_checker::check::{Report, Settings};
 use quorate_checker::engine::Verdict;
 use quorate_checker::engine::{Workers, ignore_progress, search_with};
 use quorate_checker::error::{CheckError, Rule};
@@ -306,7 +306,7 @@ fn sending_in_the_order_of_ids_breaks_symmetry_only_on_ordered_links() {
 #[test]
 fn only_a_model_on_the_default_network_allows_serving() {
     let serves = |network, other: Option<Check>| {
-        let protocol = check::Suite::new(with_guarantees(2, network).into(), other);
+        let protocol = Suite::new(with_guarantees(2, network).into(), other);
         protocol.require_deployed_network().is_ok()
     };
     let harsh = || with_guarantees(2, Network::Repeating);

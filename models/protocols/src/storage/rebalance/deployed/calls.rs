@@ -7,7 +7,7 @@ use quorate_protocols::values::kv::{Operation, RequestId};
 
 use super::deployment::stamp;
 use crate::common::prelude::*;
-use crate::storage::rebalance::{self, call_of};
+use crate::storage::rebalance::{self, call_at};
 
 /// A request of the protocol's own client, or a command that this client cannot make.
 #[derive(Clone)]
@@ -44,7 +44,7 @@ impl Op {
     pub(super) fn call(&self, machine: &Rebalance, call_id: CallId) -> Call {
         let now = 10 * call_id;
         let (operation, first_attempt) = match self.clone() {
-            Self::Request(request) => return call_of(machine, call_id, now, request),
+            Self::Request(request) => return call_at(machine, call_id, now, request),
             Self::Bare(operation) => (operation, None),
             Self::WithId(operation) => (operation, Some(call_id)),
             Self::Retry(operation) => (operation, Some(call_id - 1)),

@@ -13,20 +13,12 @@ impl Violations {
     /// Records `property` as violated if `result` is an error. The evidence is no part of the
     /// state. A trace gets it by taking the step again.
     pub fn check(&mut self, property: impl Into<Property>, result: Result<(), Evidence>) {
-        if let Err(evidence) = result {
-            let property = property.into();
-            record(property.name, evidence);
-            self.note(true, property);
-        }
-    }
-
-    /// Records `property` as violated if `violated` is true.
-    pub fn note(&mut self, violated: bool, property: impl Into<Property>) {
-        let property = property.into();
-        if violated && !self.of(property) {
-            self.0.push(property.name);
-            // Sorted, so that the order of the violations does not make two states differ.
-            self.0.sort_unstable();
+        let Err(evidence) = result else { return };
+        let name = property.into().name;
+        record(name, evidence);
+        // Sorted, so that the order of the violations does not make two states differ.
+        if let Err(place) = self.0.binary_search(&name) {
+            self.0.insert(place, name);
         }
     }
 

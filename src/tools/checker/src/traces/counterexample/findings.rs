@@ -12,8 +12,7 @@ use crate::traces::counterexample::past::Past;
 use crate::traces::counterexample::witnesses;
 
 /// The finding of a safety property whose condition returns a plain `bool`.
-pub const NO_EVIDENCE: &str =
-    "The property does not say why it is false: let it return `require!(..)`.";
+pub const NO_EVIDENCE: &str = "The property does not say why it is false. With `require!`, it can.";
 
 /// The end of a counterexample.
 pub(super) struct End<'a> {

@@ -11,13 +11,13 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use quorate_checker_core::tooling::{DynModel, Log, NodeInput, Taken, outputs};
+use quorate_checker_core::tooling::{DynModel, Effect, Log, NodeInput, Taken};
 use quorate_drawing::{Fold, Step, Updated};
 use quorate_machine::NodeId;
 
 use crate::state::ModelState;
 use crate::traces::counterexample::step::Describer;
-use crate::value::variant;
+use crate::value::{DynValue, variant};
 
 /// The number of steps at the end that are always shown.
 const LAST: usize = 2;
@@ -64,32 +64,50 @@ fn new_steps(model: &DynModel, steps: &[Taken]) -> Vec<bool> {
             return true;
         };
         let effect = model.effect_of(&taken.before, node, &input, &[]);
-        let outputs = effect.map(|effect| outputs(node, &effect));
-        let words = format!("{:?} {outputs:?}", taken.cause);
-        let shape = without_numbers(&words);
-        if !seen.insert(words) {
+        let values = values_of(&input, effect.as_deref());
+        let shapes = values.iter().map(|(role, value)| (*role, value.shape()));
+        let shapes: Vec<_> = shapes.collect();
+        if !seen.insert((node, values)) {
             return false;
         }
-        let times: &mut usize = alike.entry((node, shape)).or_default();
+        let times: &mut usize = alike.entry((node, shapes)).or_default();
         *times += 1;
         *times <= 2
     });
     is_new.collect()
 }
 
-/// Removes the digits of a text, except those that name a node.
-fn without_numbers(text: &str) -> String {
-    let is_node = |word: &str| {
-        word.strip_prefix('n')
-            .is_some_and(|digits| digits.parse::<u8>().is_ok())
-    };
-    text.split(|letter: char| !letter.is_alphanumeric())
-        .map(|word| {
-            let is_dropped = |letter: char| letter.is_ascii_digit() && !is_node(word);
-            word.replace(is_dropped, "")
-        })
-        .collect::<Vec<_>>()
-        .join(" ")
+/// The part that a value plays in a step.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum Role {
+    Call,
+    Timer,
+    From(NodeId),
+    To(NodeId),
+    Event,
+}
+
+/// The input of a step, the messages that it sends, and its events.
+fn values_of(input: &NodeInput<'_>, effect: Option<&Effect>) -> Vec<(Role, DynValue)> {
+    let mut values = Vec::from_iter(match *input {
+        NodeInput::Boot { .. } => None,
+        NodeInput::Call(call) => Some((Role::Call, call)),
+        NodeInput::Message(sent) => Some((Role::From(sent.from), &sent.message)),
+        NodeInput::Timer(timer) => Some((Role::Timer, timer)),
+    });
+    if let Some(effect) = effect {
+        values.extend(
+            effect
+                .sent
+                .iter()
+                .map(|sent| (Role::To(sent.to), &sent.message)),
+        );
+        values.extend(effect.events.iter().map(|event| (Role::Event, event)));
+    }
+    let owned = values
+        .into_iter()
+        .map(|(role, value)| (role, value.clone()));
+    owned.collect()
 }
 
 /// True if the seeded bug makes a difference in this step.

@@ -2,19 +2,17 @@
 //!
 //! A property that gives [`Evidence`](crate::explanation::Evidence) names the answers that it
 //! means. A plain `bool` names nothing. But it was true before the last step, so the trace shows
-//! what that step has changed, and beside it the facts that the property can read.
+//! each change of that step without which it would still be true.
 
-use quorate_checker_core::tooling::{Condition, DynGhost, DynModel, Scope};
-use quorate_drawing::{Node, Witness, WitnessKind, changes, fields};
-use quorate_machine::CallId;
+use quorate_checker_core::tooling::{Condition, DynGhost, DynModel, Scope, quietly};
+use quorate_drawing::{Change, Witness, WitnessKind, changes, fields};
+use quorate_machine::{CallId, NodeId};
 
 use crate::state::ModelState;
 use crate::traces::counterexample::past::{Observation, Observed, Past};
 
 /// The most events that are shown for a property without evidence.
 const EVENTS_MAX: usize = 4;
-/// The most fields that are shown of each node.
-const FIELDS_MAX: usize = 3;
 
 /// The events that answer `calls`. If there are none, and the property reads only the history, the
 /// events of the last step, which has made it false.
@@ -32,31 +30,100 @@ pub(super) fn of_evidence(
     })
 }
 
-/// The latest events and the fields that differ between nodes, in so far as `condition` reads them.
+/// The values that make `condition` false in the `last` state: the latest events if it depends on
+/// the history, and the fields and the messages that the last step has changed for the worse.
 pub(super) fn without_evidence(
     model: &DynModel,
     condition: &Condition,
     past: &Past,
     last: &ModelState,
 ) -> Vec<Witness> {
-    let scope = match condition {
-        Condition::Of(scope, _) => *scope,
-        Condition::Clients(_) => Scope::Observed,
-        Condition::OneValue(_) => Scope::Nodes,
+    let booted = model.booted();
+    let before = past.before_last_step().unwrap_or(&booted);
+    // No run need reach a state with half of a step, so a condition may panic there.
+    let holds_with = |change: &dyn Fn(&mut ModelState)| {
+        let mut state = last.clone();
+        change(&mut state);
+        quietly(&mut || condition.holds_in(&state)).is_ok_and(|holds| holds)
     };
     let mut witnesses = Vec::new();
-    if scope != Scope::Nodes {
+    let first = &booted.environment.ghost;
+    if holds_with(&|state| state.environment.ghost = first.clone()) {
         witnesses = events(past, &last.environment.ghost, |_, _| true);
         witnesses.drain(..witnesses.len().saturating_sub(EVENTS_MAX));
     }
-    if scope != Scope::Observed {
-        let after = model.print_nodes(last);
-        let before = past
-            .before_last_step()
-            .map(|state| model.print_nodes(state));
-        witnesses.extend(notable_fields(before.as_ref().unwrap_or(&after), &after));
+    if holds_with(&|state| state.network = before.network.clone()) {
+        let new = last
+            .network
+            .iter()
+            .filter(|one| !before.network.contains(one));
+        witnesses.extend(new.map(|sent| Witness {
+            node: sent.from.0,
+            step: None,
+            kind: WitnessKind::Message,
+            subject: sent.to.to_string(),
+            value: format!("{:?}", sent.message),
+        }));
+    }
+    let mut decisive = Vec::new();
+    for (place, (new, old)) in last.nodes.iter().zip(&before.nodes).enumerate() {
+        let print = |node| model.print_node(NodeId(place as u64), node);
+        let fixes = |node: &_| holds_with(&|state| state.nodes[place] = Clone::clone(node));
+        if new == old || !fixes(old) {
+            continue;
+        }
+        let mut undone = new.with_each_change_undone(old);
+        undone.retain(fixes);
+        // The harm may need several changes together.
+        let undone = if undone.is_empty() {
+            vec![old.clone()]
+        } else {
+            undone
+        };
+        let changed = undone
+            .iter()
+            .flat_map(|node| changes(&print(node), &print(new)));
+        decisive.extend(changed.map(|change| (place, change)));
+    }
+    witnesses.extend(values_of(model, &decisive, &booted, last));
+    witnesses
+}
+
+/// The fields that these changes concern: at the node that has changed, and at each other node that
+/// has changed the field since it booted.
+fn values_of(
+    model: &DynModel,
+    changes: &[(usize, Change)],
+    booted: &ModelState,
+    last: &ModelState,
+) -> Vec<Witness> {
+    let (first, last) = (model.print_nodes(booted), model.print_nodes(last));
+    let mut witnesses = Vec::new();
+    for (place, (first, last)) in first.iter().zip(&last).enumerate() {
+        let first = fields(first);
+        for field in fields(last) {
+            let concerns = |(changed, change): &(usize, Change)| {
+                change.part == field.part
+                    && (is_within(&change.field, &field.path)
+                        || is_within(&field.path, &change.field))
+                    && (*changed == place || !first.contains(&field))
+            };
+            witnesses.extend(changes.iter().any(concerns).then(|| Witness {
+                node: place as u64,
+                step: None,
+                kind: WitnessKind::Field,
+                subject: field.path.clone(),
+                value: field.value.to_owned(),
+            }));
+        }
     }
     witnesses
+}
+
+/// True if `path` is the field `outer`, or a part of it.
+fn is_within(path: &str, outer: &str) -> bool {
+    let rest = path.strip_prefix(outer);
+    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
 }
 
 /// The events that are `wanted`, which also gets the id of the call that an event answers.
@@ -82,46 +149,6 @@ fn events(
         })
     };
     past.observed.iter().filter_map(witness).collect()
-}
-
-/// Some fields of every node: first those that the last step has changed, and then the durable
-/// ones in which the nodes differ.
-fn notable_fields(before: &[Node], after: &[Node]) -> Vec<Witness> {
-    let all: Vec<_> = after.iter().map(fields).collect();
-    let steps = before.iter().zip(after);
-    let changed: Vec<_> = steps.flat_map(|(old, new)| changes(old, new)).collect();
-    let mut ranked = Vec::new();
-    for field in all.iter().flatten() {
-        let is_changed = changed.iter().any(|change| {
-            let rest = change.field.strip_prefix(&field.path);
-            let is_within =
-                rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']));
-            change.part == field.part && is_within
-        });
-        let differs = all.iter().flatten().any(|other| {
-            (other.part, &other.path) == (field.part, &field.path) && other.value != field.value
-        });
-        let entry = (!is_changed, field.part, &field.path);
-        if (is_changed || differs && field.part == "durable") && !ranked.contains(&entry) {
-            ranked.push(entry);
-        }
-    }
-    ranked.sort_by_key(|(is_unchanged, ..)| *is_unchanged);
-    ranked.truncate(FIELDS_MAX);
-    let mut witnesses = Vec::new();
-    for (node, own) in (0..).zip(&all) {
-        for (_, part, path) in &ranked {
-            let field = own.iter().find(|one| (one.part, &one.path) == (part, path));
-            witnesses.extend(field.map(|field| Witness {
-                node,
-                step: None,
-                kind: WitnessKind::Field,
-                subject: field.path.clone(),
-                value: field.value.to_owned(),
-            }));
-        }
-    }
-    witnesses
 }
 
 /// The calls for which the scripted clients still wait in the `last` state.

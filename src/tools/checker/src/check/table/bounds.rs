@@ -3,13 +3,13 @@
 use std::fmt::Debug;
 use std::sync::{Arc, OnceLock};
 
-use quorate_drawing::{Edit, Node, compact, differing_fields};
+use quorate_drawing::{Edit, Node, compact, compact_together, differing_fields};
 use quorate_machine::protocol::{CallIds, Calls, Member, Protocol};
-use quorate_machine::{Machine, NodeId, NodeSet, Outbox, State};
+use quorate_machine::{CallId, Machine, NodeId, NodeSet, Outbox, State};
 
 use crate::action::Partition;
 use crate::calls::ModelOf;
-use crate::check::bug::{Bug, Setting};
+use crate::check::table::bug::{Bug, Setting};
 use crate::ghost::Ghost;
 use crate::model::ClusterModel;
 use crate::variant::Variant;
@@ -34,7 +34,7 @@ pub struct Bounds<M: Machine, R, L = ()> {
     /// The protocol's own limits.
     pub limits: L,
     /// The nodes that may crash, if not all may.
-    can_crash: Option<NodeSet>,
+    pub can_crash: Option<NodeSet>,
     partitions: Option<(Vec<Partition>, u32)>,
     /// For each client, the nodes that it may call, if it has its own.
     contacts: Vec<Option<NodeSet>>,
@@ -204,31 +204,42 @@ impl<M: Machine, R, L> Bounds<M, R, L> {
 }
 
 impl<M: Calls<Request: Clone>, L> Bounds<M, M::Request, L> {
-    /// As [`Bounds::model`], for a machine that makes its own [calls](Calls::call) of requests. The
+    /// As [`Bounds::model`], for a machine that makes its own [calls](call_of) of requests. The
     /// calls are numbered from 0, in the order of the scripts.
     pub fn model_of_machine<G: Ghost<Variant<M>>>(
         &self,
         ghost: G,
         machine: impl Fn(NodeId) -> M,
     ) -> ClusterModel<Variant<M>, G> {
-        let first = self.configured(machine(NodeId(0)));
-        let mut durable = M::Durable::default();
-        let volatile = first.boot(&mut durable, &mut Outbox::default());
-        let booted = State { durable, volatile };
-        let mut ids = 0..;
-        let calls = |client: usize, script: &[M::Request]| {
-            let numbered = script.iter().zip(1..).zip(&mut ids);
-            let calls = numbered.map(|((request, serial), call)| {
-                let ids = CallIds {
-                    call,
-                    client: client as u64,
-                    serial,
-                };
-                first.call(&booted, ids, request.clone())
-            });
-            calls.collect()
-        };
+        let calls = numbered(self.configured(machine(NodeId(0))));
         self.model(ghost, |me| self.variant(machine(me)), calls)
+    }
+}
+
+/// The call with this id that a machine makes after its first boot, of a request. The id also stands
+/// for the client, which makes no other request.
+pub fn call_of<M: Calls>(machine: &M, id: CallId, request: M::Request) -> M::Call {
+    let mut durable = M::Durable::default();
+    let volatile = machine.boot(&mut durable, &mut Outbox::default());
+    let ids = CallIds {
+        call: id,
+        client: id,
+        serial: 1,
+    };
+    machine.call(&State { durable, volatile }, ids, request)
+}
+
+/// The argument `calls` of [`Bounds::model`] that numbers the [calls](call_of) of all scripts from
+/// 0.
+pub fn numbered<M: Calls<Request: Clone>>(
+    machine: M,
+) -> impl FnMut(usize, &[M::Request]) -> Vec<M::Call> {
+    let mut ids = 0..;
+    move |_, script| {
+        let requests = script.iter().cloned().zip(&mut ids);
+        requests
+            .map(|(request, id)| call_of(&machine, id, request))
+            .collect()
     }
 }
 
@@ -246,29 +257,39 @@ impl<P: Protocol, L> BoundsOf<P, L> {
 }
 
 impl<M: Machine, R: Debug, L: Debug + Default> Bounds<M, R, L> {
-    /// The scripts, and the settings and limits that are not the defaults, each as a clause. The
-    /// model must have been made.
+    /// The nodes that may crash, the scripts, and the settings and limits that are not the
+    /// defaults, each as a clause. The model must have been made.
     pub(super) fn clauses(&self) -> Vec<String> {
         let mut scripts = Vec::new();
-        for script in &self.scripts {
-            scripts.push(script.iter().map(|request| request as _).collect());
+        for (script, contacts) in self.scripts.iter().zip(&self.contacts) {
+            let requests: Vec<&dyn Debug> = script.iter().map(|request| request as _).collect();
+            scripts.push(script_in_words(&requests, *contacts));
         }
         let mut values = changed_fields(format!("{:?}", L::default()), &self.limits);
         values.extend(self.changed.get().into_iter().flatten().cloned());
-        clauses(&scripts, &values)
+        clauses(self.can_crash, &scripts, &values)
     }
 }
 
-fn clauses(scripts: &[Vec<&dyn Debug>], values: &[String]) -> Vec<String> {
-    let script = |requests: &Vec<&dyn Debug>| {
-        let words = requests.iter().map(|one| compact(&format!("{one:?}")));
-        format!("[{}]", words.collect::<Vec<_>>().join(", "))
+fn script_in_words(requests: &[&dyn Debug], contacts: Option<NodeSet>) -> String {
+    let mut words: Vec<String> = requests.iter().map(|one| format!("{one:?}")).collect();
+    compact_together(&mut words);
+    let contacts = contacts.map_or_default(|nodes| format!(" at {nodes}"));
+    format!("[{}]{contacts}", words.join(", "))
+}
+
+fn clauses(can_crash: Option<NodeSet>, scripts: &[String], values: &[String]) -> Vec<String> {
+    let label = if scripts.len() == 1 {
+        "client"
+    } else {
+        "clients"
     };
-    let scripts: Vec<String> = scripts.iter().map(script).collect();
-    let label = if scripts.len() == 1 { "" } else { "s" };
-    let clients = (!scripts.is_empty()).then(|| format!("client{label} {}", scripts.join(" ")));
-    let values = (!values.is_empty()).then(|| values.join(", "));
-    clients.into_iter().chain(values).collect()
+    let clauses = [
+        can_crash.map(|nodes| format!("only {nodes} may crash")),
+        (!scripts.is_empty()).then(|| format!("{label} {}", scripts.join(", "))),
+        (!values.is_empty()).then(|| values.join(", ")),
+    ];
+    clauses.into_iter().flatten().collect()
 }
 
 /// Each field in which `new` differs from the value that was printed as `old`, as `field = value`.

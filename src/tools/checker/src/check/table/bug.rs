@@ -106,6 +106,8 @@ pub struct After<'a, M: Machine> {
 
 /// A node whose correct machine has just booted.
 pub struct Booted<'a, M: Machine> {
+    /// The disk from which it has booted.
+    pub before: &'a M::Durable,
     /// The disk.
     pub durable: &'a mut M::Durable,
     /// The memory.
@@ -168,6 +170,7 @@ impl<M: Machine, T> Bug<M, T> {
     /// Names the correct function in which a programmer would make this mistake. A counterexample
     /// shows it beside the bug. The path begins at the [source](crate::check::Suite::source) of the
     /// suite, as in `on_store`, `Log::append`, `election::on_vote` or `super::lease::on_grant`.
+    /// After `self::`, it begins at the module that declares the suite.
     pub fn changes(mut self, function: &'static str) -> Self {
         self.parts.function = Some(function);
         self
@@ -304,11 +307,13 @@ impl<M: Machine> Mutation<M> for Bug<M> {
         for change in &self.parts.before_boot {
             change(durable);
         }
+        let before = durable.clone();
         let mut inner = out.nested();
         let mut volatile = correct(durable, &mut inner);
         let mut outputs = inner.drain().collect();
         for change in &self.parts.after_boot {
             change(&mut Booted {
+                before: &before,
                 durable,
                 volatile: &mut volatile,
                 outputs: &mut outputs,
