@@ -26,7 +26,7 @@ use crate::values::permutation::{Content, content};
 use crate::values::round_trip::{
     Encoding, JournalFault, decode, encoding, replay_journal, round_trip,
 };
-use crate::values::tree::with_each_field_undone;
+use crate::values::tree::with_each_field_of;
 use crate::values::value::{DynValue, Hashed, Shared, fingerprint};
 
 /// The state of one node of a model.
@@ -335,14 +335,14 @@ impl DynNode {
         self.0.encodings().map(Result::unwrap_or_default)
     }
 
-    /// For each field in which this node differs from `earlier`, a copy of this node in which that
-    /// field alone has its earlier value.
-    pub fn with_each_change_undone(&self, earlier: &Self) -> Vec<Self> {
+    /// For each field in which this node differs from `other`, a copy of this node in which that
+    /// field alone has the value of `other`.
+    pub fn with_each_field_of(&self, other: &Self) -> Vec<Self> {
         let mut copies = Vec::new();
-        for (part, trees) in self.0.trees().iter().zip(earlier.0.trees()).enumerate() {
-            if let (Some(new), Some(old)) = trees {
-                let undone = with_each_field_undone(new, &old).into_iter();
-                let encoded = undone.filter_map(|tree| postcard::to_vec(&tree).ok());
+        for (part, trees) in self.0.trees().iter().zip(other.0.trees()).enumerate() {
+            if let (Some(own), Some(other)) = trees {
+                let mixed = with_each_field_of(own, &other).into_iter();
+                let encoded = mixed.filter_map(|tree| postcard::to_vec(&tree).ok());
                 copies.extend(encoded.filter_map(|bytes| self.0.with_part(part, &bytes)));
             }
         }

@@ -7,21 +7,21 @@ use serde_content::Data;
 
 use crate::values::permutation::{Content, node_id, node_set};
 
-/// For each innermost field of a struct in which `new` differs from `old`, a copy of `new` that has
-/// the old value there. A value that is no struct counts as one field.
-pub(crate) fn with_each_field_undone(new: &Content, old: &Content) -> Vec<Content> {
-    let (Some(fields), Some(old_fields)) = (fields_of(new), fields_of(old)) else {
-        return Vec::from_iter((new != old).then(|| old.clone()));
+/// For each innermost field of a struct in which `own` differs from `other`, a copy of `own` that
+/// has the other value there. A value that is no struct counts as one field.
+pub(crate) fn with_each_field_of(own: &Content, other: &Content) -> Vec<Content> {
+    let (Some(fields), Some(other_fields)) = (fields_of(own), fields_of(other)) else {
+        return Vec::from_iter((own != other).then(|| other.clone()));
     };
     // Serde may skip a field in one value and not in the other.
-    if fields.len() != old_fields.len() {
-        return vec![old.clone()];
+    if fields.len() != other_fields.len() {
+        return vec![other.clone()];
     }
     let mut copies = Vec::new();
-    for (place, (field, old_field)) in fields.into_iter().zip(old_fields).enumerate() {
-        for undone in with_each_field_undone(field, old_field) {
-            let mut copy = new.clone();
-            *parts_mut(&mut copy)[place] = undone;
+    for (place, (field, other_field)) in fields.into_iter().zip(other_fields).enumerate() {
+        for mixed in with_each_field_of(field, other_field) {
+            let mut copy = own.clone();
+            *parts_mut(&mut copy)[place] = mixed;
             copies.push(copy);
         }
     }

@@ -139,6 +139,23 @@ fn a_counterexample_names_the_field_that_the_property_reads_and_no_other() {
     );
 }
 
+/// The last step only makes an earlier conflict count, by a field that is equal at both nodes.
+#[test]
+fn a_counterexample_names_a_conflict_that_is_older_than_its_last_step() {
+    let model = ClusterModel::of("busy", 2, Busy).client([1, 2, 3, 3]);
+    let counterexample = counterexample(model.always("agreement at last", |state| {
+        let disks: Vec<&Notes> = state.durable_states().map(|(_, disk)| disk).collect();
+        disks
+            .iter()
+            .any(|disk| disk.a != 3 || disk.decided == Some(3))
+            || disks[0].decided == disks[1].decided
+    }));
+    let (_, evidence) = counterexample.split_once("The evidence:").unwrap();
+    for wanted in ["has a = 3, decided = 1", "has a = 3, decided = 2"] {
+        assert!(evidence.contains(wanted), "{counterexample}");
+    }
+}
+
 #[test]
 fn a_counterexample_names_the_replies_that_cannot_both_be_right() {
     let model = ClusterModel::of("busy", 2, Busy).client([1, 2]);

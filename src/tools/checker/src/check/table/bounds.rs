@@ -267,7 +267,8 @@ impl<M: Machine, R: Debug, L: Debug + Default> Bounds<M, R, L> {
         }
         let mut values = changed_fields(format!("{:?}", L::default()), &self.limits);
         values.extend(self.changed.get().into_iter().flatten().cloned());
-        clauses(self.can_crash, &scripts, &values)
+        let can_crash = self.can_crash.filter(|_| self.crashes > 0);
+        clauses(can_crash, &scripts, &values)
     }
 }
 

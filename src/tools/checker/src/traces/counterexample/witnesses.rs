@@ -1,8 +1,8 @@
 //! The values with which a counterexample ends.
 //!
 //! A property that gives [`Evidence`](crate::explanation::Evidence) names the answers that it
-//! means. A plain `bool` names nothing. But it was true before the last step, so the trace shows
-//! each change of that step without which it would still be true.
+//! means. A plain `bool` names nothing. The trace then shows each field whose value before the last
+//! step, or at another node, would make the property true.
 
 use quorate_checker_core::tooling::{Condition, DynGhost, DynModel, Scope, quietly};
 use quorate_drawing::{Change, Witness, WitnessKind, changes, fields};
@@ -13,6 +13,8 @@ use crate::traces::counterexample::past::{Observation, Observed, Past};
 
 /// The most events that are shown for a property without evidence.
 const EVENTS_MAX: usize = 4;
+/// The most nodes whose values of a field are tried at each other node.
+const PEERS_MAX: usize = 8;
 
 /// The events that answer `calls`. If there are none, and the property reads only the history, the
 /// events of the last step, which has made it false.
@@ -31,7 +33,7 @@ pub(super) fn of_evidence(
 }
 
 /// The values that make `condition` false in the `last` state: the latest events if it depends on
-/// the history, and the fields and the messages that the last step has changed for the worse.
+/// the history, the last step's messages if it depends on those, and the decisive fields.
 pub(super) fn without_evidence(
     model: &DynModel,
     condition: &Condition,
@@ -40,7 +42,7 @@ pub(super) fn without_evidence(
 ) -> Vec<Witness> {
     let booted = model.booted();
     let before = past.before_last_step().unwrap_or(&booted);
-    // No run need reach a state with half of a step, so a condition may panic there.
+    // No run need reach such a state, so a condition may panic there.
     let holds_with = |change: &dyn Fn(&mut ModelState)| {
         let mut state = last.clone();
         change(&mut state);
@@ -69,18 +71,19 @@ pub(super) fn without_evidence(
     for (place, (new, old)) in last.nodes.iter().zip(&before.nodes).enumerate() {
         let print = |node| model.print_node(NodeId(place as u64), node);
         let fixes = |node: &_| holds_with(&|state| state.nodes[place] = Clone::clone(node));
-        if new == old || !fixes(old) {
-            continue;
+        let mut fixed = new.with_each_field_of(old);
+        fixed.retain(fixes);
+        // The harm of the step may need several changes together.
+        if fixed.is_empty() && fixes(old) {
+            fixed.push(old.clone());
         }
-        let mut undone = new.with_each_change_undone(old);
-        undone.retain(fixes);
-        // The harm may need several changes together.
-        let undone = if undone.is_empty() {
-            vec![old.clone()]
-        } else {
-            undone
-        };
-        let changed = undone
+        let peers = last.nodes.iter().take(PEERS_MAX);
+        fixed.extend(
+            peers
+                .flat_map(|peer| new.with_each_field_of(peer))
+                .filter(fixes),
+        );
+        let changed = fixed
             .iter()
             .flat_map(|node| changes(&print(node), &print(new)));
         decisive.extend(changed.map(|change| (place, change)));
@@ -89,7 +92,7 @@ pub(super) fn without_evidence(
     witnesses
 }
 
-/// The fields that these changes concern: at the node that has changed, and at each other node that
+/// The fields that these changes concern: at the node of the change, and at each other node that
 /// has changed the field since it booted.
 fn values_of(
     model: &DynModel,
