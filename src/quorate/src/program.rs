@@ -60,22 +60,28 @@ pub trait Main: Sized {
     ///
     /// With the feature `proofs`, the command `prove NAME.spec` proves a specification, and
     /// searches for the invariants that the proof lacks.
+    #[track_caller]
     fn main(self) -> ExitCode {
         self.main_with([])
     }
 
     /// Like [`Self::main`], but `others` adds further models and seeded bugs to check.
+    #[track_caller]
     fn main_with(self, others: impl IntoIterator<Item = Check>) -> ExitCode;
 
     /// Like [`Self::main_with`], but `specifications` are those that the command `prove` proves if
     /// it is given no file.
     #[cfg(feature = "proofs")]
+    #[track_caller]
     fn main_with_proofs(
         self,
         specifications: &[&'static Specification],
         others: impl IntoIterator<Item = Check>,
     ) -> ExitCode {
-        prove_if_asked(specifications).unwrap_or_else(|| self.main_with(others))
+        if let Some(status) = prove_if_asked(specifications) {
+            return status;
+        }
+        self.main_with(others)
     }
 }
 
@@ -159,7 +165,6 @@ where
 {
     fn main_with(self, others: impl IntoIterator<Item = Check>) -> ExitCode {
         let (mut suite, first) = self.into_suite();
-        suite.extend(others);
         let Some(first) = first else {
             eprintln!(
                 "{}: the table has no model: add one with `.holds(..)`",
@@ -167,6 +172,9 @@ where
             );
             return ExitCode::from(INVALID);
         };
+        let original = std::sync::Arc::new(DynModel::clone(&first));
+        let others = others.into_iter();
+        suite.extend(others.map(|other| other.compared_with(&original)));
         first.main_of(suite)
     }
 }

@@ -167,7 +167,9 @@ fn a_saved_counterexample_is_printed_and_replayed() {
     assert!(printed(&format!("replay {file}"), 1).contains("still fails"));
 
     // The correct register stands for the fixed code. Its reader writes back before it answers.
-    let fixed = saved.replacen(
+    // The search may find another run of the same length, with a call that `two-gets` lacks.
+    let stored = format!("{ROOT}/tests/traces/quorum_register/no-write-back.txt");
+    let fixed = fs::read_to_string(stored).unwrap().replacen(
         "quorum_register/no-write-back",
         "quorum_register/two-gets",
         1,

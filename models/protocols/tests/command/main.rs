@@ -208,12 +208,9 @@ fn a_page_that_marks_a_step_shows_the_lines_of_its_bug() {
             };
             marked += 1;
             let has = |role| html.contains(&format!("\"role\":\"{role}\""));
-            assert!(has("setup"), "{path:?}");
-            // A wrong setting or a lying disk has no lines besides those of its check.
-            assert!(
-                has("bug") || !bug.model().has_seeded_code(),
-                "{path:?}: the check should name its variant of `Bug`"
-            );
+            assert!(has("bug"), "{path:?}");
+            let names_function = protocol.function_changed_by(bug).is_some();
+            assert_eq!(has("correct"), names_function, "{path:?}");
         }
     }
     assert!(marked > 500, "the pages are found");

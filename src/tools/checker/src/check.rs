@@ -41,7 +41,7 @@ pub use crate::check::soundness::SoundnessCheck;
 pub use crate::check::suite::{KinderNetwork, Suite};
 pub use crate::check::table::bounds::{Bounds, BoundsOf, call_of, nodes, numbered};
 pub use crate::check::table::bug::{After, Before, Booted, Bug, Handling};
-pub use crate::check::table::{Breaks, Holds, MakeModel, Row, Sound, Table};
+pub use crate::check::table::{Breaks, Holds, IsCheck, MakeModel, Row, Sound, Table};
 pub(crate) use crate::check::trace_search::Violation;
 use crate::engine::{Outcome, Subsumed};
 use crate::property::Property;

@@ -292,15 +292,19 @@ impl History {
             let result = result.map_err(|evidence| evidence.with_calls([call_id]));
             self.violations.check(property, result);
         };
-        let put = self.stored.get(&version).filter(|_| !get.is_of_other_key);
+        if get.is_of_other_key {
+            let is_empty = require!(
+                value.is_none(),
+                "{node} returns {value:?} for a key that nobody puts."
+            );
+            return check(WHAT_WAS_PUT, is_empty);
+        }
+        let put = self.stored.get(&version);
         let was_put = require!(
             value == put,
             "{node} returns {value:?} as {version:?}, under which the store has put {put:?}."
         );
         check(WHAT_WAS_PUT, was_put);
-        if get.is_of_other_key {
-            return;
-        }
         let Get {
             current,
             everywhere,

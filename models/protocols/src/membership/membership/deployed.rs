@@ -78,10 +78,7 @@ fn models(suite: &mut Suite) {
             "deployed-partitions",
             writing(3).crashes_of(first_and_authority, 1),
         )
-        .about(
-            "n0 acquires the lease; it or the authority may crash; at any point one link or one \
-             node is cut off permanently",
-        )
+        .about("n0 acquires the lease; at any point one link or one node is cut off permanently")
         .with(|model| serves_despite_partitions(decided(model), all_partitions()))
         .with(|model| without_pings(frees_writes(model)));
     table
@@ -117,7 +114,7 @@ fn models(suite: &mut Suite) {
         .about("n0 holds the lease, and n1 believes it dead");
     table
         .holds("deployed-takeover-crash", writers().crashes_of(3..5, 1))
-        .about("n0 holds the lease, and n1 believes it dead; the authority or resource may crash")
+        .about("n0 holds the lease, and n1 believes it dead")
         .with(|model| with_crashed_authority(model, |durable| &durable.lease))
         .by_subsumption()
         .deep();

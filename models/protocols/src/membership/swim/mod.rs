@@ -105,7 +105,6 @@ fn models(suite: &mut Suite) {
             "crash-stop",
             members(3, &[1, 1]).crashes_of(N2, 1).limit(stops),
         )
-        .about("only n2 may crash")
         .with(symmetric(2))
         .with(with_spread)
         .by_subsumption();

@@ -351,7 +351,10 @@ impl History {
         let (subject, fault) = match pattern {
             Pattern::Ambiguous(one, other) => (one, format!("cannot be told from {}", name(other))),
             Pattern::ThinAir(get) => (get, "reads a value that nobody has put".into()),
-            Pattern::CyclicCauses(one) => (one, "is among its own causes".into()),
+            Pattern::CyclicCauses(one) => (
+                one,
+                "is among its own causes, or follows an operation that is".into(),
+            ),
             Pattern::PutBeforeNothing { put, get } => {
                 (get, format!("misses its cause, {}", name(put)))
             }

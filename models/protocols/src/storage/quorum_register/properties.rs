@@ -134,7 +134,7 @@ fn regular(history: &History) -> Result<(), Evidence> {
         let apply = |register: &mut _, call: &Call| apply(register, call.clone());
         let report = check_function(None, apply, |_| (), &calls, Limits::default());
         require!(
-            report.violations.is_empty(),
+            report.violations.is_empty() && report.undecided.is_none(),
             "No order of the puts explains the reply to {:?}.",
             get.call
         )

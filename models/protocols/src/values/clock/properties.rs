@@ -279,7 +279,8 @@ fn nothing_is_kept((node, disk): (NodeId, &siblings::Durable)) -> Result<(), Evi
     disk.versions.values().try_for_each(|write| {
         require!(
             current.contains(write),
-            "{node} keeps the write {write:?}, although {current:?} should have replaced it."
+            "{node} keeps the write {write:?}, although the only writes that nothing has \
+             overwritten are {current:?}."
         )
     })
 }

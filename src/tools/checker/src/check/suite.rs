@@ -63,6 +63,7 @@ impl Suite {
 
     /// Creates a suite that takes its name from the model `first`. `others` are further models and
     /// seeded bugs. Without any, the suite also takes the summary of `first`.
+    #[track_caller]
     pub fn new(first: DynModel, others: impl IntoIterator<Item = Check>) -> Self {
         let name = first.name().to_owned().leak();
         let mut others = others.into_iter().peekable();

@@ -259,6 +259,11 @@ pub enum Breaks {}
 /// The kind of a [`Row`] that checks a reduction.
 pub enum Sound {}
 
+/// The kinds of a [`Row`] that become a [`Check`].
+pub trait IsCheck {}
+impl IsCheck for Holds {}
+impl IsCheck for Breaks {}
+
 #[expect(
     clippy::return_self_not_must_use,
     reason = "dropping a row adds its check"
@@ -275,7 +280,10 @@ impl<W: Into<DynModel> + 'static, K> Row<'_, W, K> {
     }
 
     /// See [`Check::deep`].
-    pub fn deep(self) -> Self {
+    pub fn deep(self) -> Self
+    where
+        K: IsCheck,
+    {
         self.changed(|entry| entry.depth = Depth::Deep)
     }
 

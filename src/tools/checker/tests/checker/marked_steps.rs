@@ -1,7 +1,7 @@
 //! The steps that a counterexample marks, if its model is compared with a correct one.
 
 use quorate_checker::check::Sampling;
-use quorate_checker::counterexample::Counterexample;
+use quorate_checker::counterexample::{Counterexample, NO_EVIDENCE};
 use quorate_checker::drawing::text::counterexample;
 use quorate_checker::prelude::*;
 use quorate_checker::saved_trace;
@@ -56,7 +56,7 @@ fn a_wrong_setting_is_marked_and_a_wider_bound_is_not() {
     let run =
         run_compared_with(|| model(2).timers_fire_if("one tick", |node, ()| node.durable < 1));
     assert_eq!(marks(&run), [false, false, true]);
-    assert!(run.findings.is_empty());
+    assert_eq!(run.findings, [NO_EVIDENCE]);
 }
 
 #[test]

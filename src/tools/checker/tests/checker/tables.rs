@@ -186,7 +186,7 @@ fn the_evidence_of_a_history_reaches_the_trace_of_its_own_property() {
         .model(
             Callers::default(),
             |me| bounds.variant(member(me)),
-            |_, script| script.iter().cloned().map(Into::into).collect(),
+            quorate_checker::check::numbered(member(NodeId(0))),
         )
         .always(observed("first only"), |seen| {
             !seen.ghost.0.of("first only")

@@ -1,6 +1,6 @@
 //! Quotes a seeded bug (a deliberate mistake in a protocol), and the function that it changes.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -30,7 +30,9 @@ impl Function {
         let mut file = PathBuf::from(source);
         // The submodules of a crate's root, and those of a `mod.rs`, stand beside it.
         let is_root = ["lib.rs", "main.rs", "mod.rs"].map(|name| file.ends_with(name));
-        if is_root.contains(&true) && !segments.is_empty() {
+        let folder = file.parent().unwrap_or(&file);
+        let is_program = ["bin", "examples", "tests"].map(|name| folder.ends_with(name));
+        if (is_root.contains(&true) || is_program.contains(&true)) && !segments.is_empty() {
             file.pop();
         }
         file.set_extension("");
@@ -53,7 +55,9 @@ impl Function {
     }
 
     pub(super) fn quote(&self, sources: &Sources) -> Option<Quoted> {
-        let file = sources.file(self.file.as_ref())?;
+        let in_folder = Path::new(&self.file).with_extension("").join("mod.rs");
+        let file = sources.file(self.file.as_ref());
+        let file = file.or_else(|| sources.file(&in_folder))?;
         let mut functions = file.outline.functions.iter().filter(|function| {
             function.name == self.name && (self.owner.is_none() || function.owner == self.owner)
         });

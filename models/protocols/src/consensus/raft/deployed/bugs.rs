@@ -413,7 +413,7 @@ fn of_slow_networks(suite: &mut Suite) {
             "server-fixed-election-timeout",
             "the election timeout stays the same, however many elections fail",
         )
-        .changes("backoff::lengthen_election_timer")
+        .changes("backoff::doublings")
         .on_input(|node, input| {
             handle_with(node, input, |server| server.raft.election_doublings_max = 0)
         })

@@ -1,5 +1,5 @@
 //! Models for each pair of [features](Feature), with the deployed settings (those of
-//! `quorate serve`, with smaller sizes). One builder makes them from a table.
+//! `quorate serve`, with smaller sizes).
 //!
 //! Seven features have 21 pairs, and seven sets of three features suffice to hold each pair once
 //! (they are the lines of the Fano plane). Those sets are the rows of [`pairs`]. In the other rows,

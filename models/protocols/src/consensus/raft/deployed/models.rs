@@ -2,8 +2,8 @@
 //! [feature combinations](super::feature_combinations) cannot reach: timers that fire at any time,
 //! limits in bytes, new members, dead members, and permanent partitions.
 //!
-//! Most of these models also catch a seeded bug of `bugs.rs`. So each is a pair of functions: `x`
-//! returns its bounds, and `for_x` adds its prefix and its own properties.
+//! Most of these models also catch a seeded bug of `bugs.rs`. Their rows share a pair of
+//! functions: `x` returns the bounds, and `for_x` adds the prefix and the model's own properties.
 //!
 //! A *fair suffix* is the fair run without further faults that the checker starts from every
 //! reachable state, to check liveness.

@@ -91,5 +91,6 @@ pub(super) fn add(suite: &mut Suite) {
         .breaks(
             LINEARIZABLE,
             reading().limit(|limits| limits.excess_drift = 1),
-        );
+        )
+        .with(|drifting| drifting.compared_with(model(&reading())));
 }

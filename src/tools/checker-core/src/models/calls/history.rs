@@ -259,13 +259,15 @@ where
 {
     fn on_call(&mut self, client: usize, node: NodeId, call: &M::Call) {
         if let Some(id) = M::call_id(call) {
+            assert!(id < u32::MAX.into(), "number the calls of a model from 0");
             self.0.record_call(client, node, id + 1, call.clone());
         }
     }
 
     fn on_event(&mut self, node: NodeId, event: &M::Event) {
         if let Some((id, _)) = M::answered(event) {
-            self.0.record_answer(node, id + 1, M::answer(event.clone()));
+            self.0
+                .record_answer(node, id.saturating_add(1), M::answer(event.clone()));
         }
     }
 

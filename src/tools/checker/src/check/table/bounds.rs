@@ -65,13 +65,15 @@ impl<M: Machine, R, L> Bounds<M, R, L> {
     /// Lets any nodes crash and restart, `count` times in all.
     pub fn crashes(mut self, count: u32) -> Self {
         self.crashes = count;
+        self.can_crash = None;
         self
     }
 
     /// Lets only `nodes` crash and restart, `count` times in all.
     pub fn crashes_of(mut self, nodes: impl Into<NodeSet>, count: u32) -> Self {
+        self.crashes = count;
         self.can_crash = Some(nodes.into());
-        self.crashes(count)
+        self
     }
 
     /// Lets a partition of one of these shapes begin and heal, `count` times in all.
@@ -245,6 +247,7 @@ pub fn numbered<M: Calls<Request: Clone>>(
 
 impl<P: Protocol, L> BoundsOf<P, L> {
     /// As [`ClusterModel::of`], with the faults, the clients, the settings and the bug of the row.
+    /// Other machines for fair suffixes have these only if each is a [variant](Self::variant).
     pub fn model_of(&self, protocol: P) -> ModelOf<P> {
         let first = self.configured(Member::new(protocol, NodeId(0), self.all()));
         let mut model = ClusterModel::of("", self.nodes, first.protocol);

@@ -155,7 +155,8 @@ impl<M: Machine> Bug<M> {
             && parts.after_boot.is_empty()
             && parts.before.is_empty()
             && parts.after.is_empty()
-            && parts.delay.is_none())
+            && parts.delay.is_none()
+            && parts.invariant.is_none())
     }
 }
 

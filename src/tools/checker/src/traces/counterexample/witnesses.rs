@@ -5,7 +5,7 @@
 //! step, or at another node, would make the property true.
 
 use quorate_checker_core::tooling::{Condition, DynGhost, DynModel, Scope, quietly};
-use quorate_drawing::{Change, Witness, WitnessKind, changes, fields};
+use quorate_drawing::{Change, Field, Witness, WitnessKind, changes, fields};
 use quorate_machine::{CallId, NodeId};
 
 use crate::state::ModelState;
@@ -89,7 +89,23 @@ pub(super) fn without_evidence(
         decisive.extend(changed.map(|change| (place, change)));
     }
     witnesses.extend(values_of(model, &decisive, &booted, last));
+    if witnesses.is_empty() && past.before_last_step().is_none() {
+        // No step has changed a field, so any may be to blame.
+        for (place, node) in model.print_nodes(last).iter().enumerate() {
+            witnesses.extend(fields(node).iter().map(|field| of_field(place, field)));
+        }
+    }
     witnesses
+}
+
+fn of_field(place: usize, field: &Field<'_>) -> Witness {
+    Witness {
+        node: place as u64,
+        step: None,
+        kind: WitnessKind::Field,
+        subject: field.path.clone(),
+        value: field.value.to_owned(),
+    }
 }
 
 /// The fields that these changes concern: at the node of the change, and at each other node that
@@ -111,13 +127,12 @@ fn values_of(
                         || is_within(&field.path, &change.field))
                     && (*changed == place || !first.contains(&field))
             };
-            witnesses.extend(changes.iter().any(concerns).then(|| Witness {
-                node: place as u64,
-                step: None,
-                kind: WitnessKind::Field,
-                subject: field.path.clone(),
-                value: field.value.to_owned(),
-            }));
+            witnesses.extend(
+                changes
+                    .iter()
+                    .any(concerns)
+                    .then(|| of_field(place, &field)),
+            );
         }
     }
     witnesses
