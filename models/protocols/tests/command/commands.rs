@@ -167,9 +167,8 @@ fn a_saved_counterexample_is_printed_and_replayed() {
     assert!(printed(&format!("replay {file}"), 1).contains("still fails"));
 
     // The correct register stands for the fixed code. Its reader writes back before it answers.
-    // The search may find another run of the same length, with a call that `two-gets` lacks.
-    let stored = format!("{ROOT}/tests/traces/quorum_register/no-write-back.txt");
-    let fixed = fs::read_to_string(stored).unwrap().replacen(
+    // Not every counterexample is possible with it, so the test brings its own.
+    let fixed = include_str!("two-gets-at-one-node.txt").replacen(
         "quorum_register/no-write-back",
         "quorum_register/two-gets",
         1,

@@ -24,7 +24,7 @@ pub(super) struct Limits {
     pub(super) forged_size_max: usize,
     /// The entries of the lists that a log shows to a reader.
     pub(super) letters: &'static [&'static str],
-    /// That log also signs heads whose size is not the length of their list.
+    /// True if that log also signs heads whose size is not the length of their list.
     pub(super) signs_any_size: bool,
 }
 

@@ -1,6 +1,7 @@
 //! The property that the history of the clients' calls is linearizable.
 //!
-//! `calls/history.rs` records that history, and the crate `quorate-linearizability` searches for an order.
+//! `calls/history.rs` records that history, and the crate `quorate-linearizability` searches for an
+//! order.
 
 use std::hash::Hash;
 use std::sync::Arc;

@@ -67,7 +67,10 @@ fn a_description_has_all_that_the_row_changes() {
     table.holds("plain", twice());
     let bounds = twice().crashes(2).set(|member| member.protocol.step = 3);
     table
-        .holds("all", bounds.client([Take]).limit(|it| it.rounds = 4))
+        .holds(
+            "all",
+            bounds.client([Take]).limit(|limits| limits.rounds = 4),
+        )
         .about("a long day");
     let summaries: Vec<String> = suite.models.iter().map(Check::summary).collect();
     assert_eq!(

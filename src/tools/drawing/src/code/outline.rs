@@ -231,7 +231,7 @@ fn only_call(body: &Expr) -> Option<String> {
 
 fn is_qualified(before: &[TokenTree]) -> bool {
     let is =
-        |token: &TokenTree, sign| matches!(token, TokenTree::Punct(it) if it.as_char() == sign);
+        |token: &TokenTree, sign| matches!(token, TokenTree::Punct(mark) if mark.as_char() == sign);
     matches!(before, [.., dot] if is(dot, '.'))
         || matches!(before, [.., one, two] if is(one, ':') && is(two, ':'))
 }

@@ -218,8 +218,8 @@ impl<M: Calls<Request: Clone>, L> Bounds<M, M::Request, L> {
     }
 }
 
-/// The call with this id that a machine makes after its first boot, of a request. The id also stands
-/// for the client, which makes no other request.
+/// The call with this id that a machine makes after its first boot, of a request. The id also
+/// stands for the client, which makes no other request.
 pub fn call_of<M: Calls>(machine: &M, id: CallId, request: M::Request) -> M::Call {
     let mut durable = M::Durable::default();
     let volatile = machine.boot(&mut durable, &mut Outbox::default());
