@@ -325,7 +325,7 @@ fn is_unsafe_with_each_mistake(specification: &Specification) -> Result<(), Fail
             "" => String::new(),
             actions => format!("run [mistake] {actions}"),
         };
-        let report = Specification::from_text(name, &text, &proof).prove()?;
+        let report = specification.with_texts(&text, &proof).prove()?;
         if report.verdict() != Verdict::Violation {
             return Err(format!("with `{wrong}` in place of `{right}`: {report}").into());
         }

@@ -40,7 +40,7 @@ fn suite() -> Vec<Specification> {
         .map(|name| package.join("../../../models/specs").join(name))
         .chain(files)
         .map(|file| Specification::read(&file).expect("the file can be read"))
-        .map(|read| Specification::from_text(read.name(), read.text(), ""))
+        .map(|read| read.with_texts(read.text(), ""))
         .collect()
 }
 

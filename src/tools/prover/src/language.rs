@@ -17,17 +17,73 @@ mod syntax_hints;
 use crate::logic::System;
 use crate::source::{File, Mistake, Source};
 use context::Context;
+use syntax::{Declaration, Name};
 
 /// Reads a specification and its proof. Stops at the first mistake.
+///
+/// An included specification is read at its `include`. All proofs come after all specifications,
+/// and a proof comes after those of the specifications that its own includes.
 pub(crate) fn read(source: &Source) -> Result<System, Mistake> {
-    let mut context = Context::new(source);
-    for file in [File::Specification, File::Proof] {
-        for declaration in syntax::parse(source, file)? {
-            for formula in declaration.value.formulas() {
-                quantifier_scope::check(source, formula)?;
-            }
-            context.declare(&declaration)?;
-        }
+    let mut reader = Reader {
+        source,
+        context: Context::new(source),
+        begun: vec![0],
+        ended: Vec::new(),
+    };
+    reader.read(File::Specification(0))?;
+    for number in std::mem::take(&mut reader.ended) {
+        reader.read(File::Proof(number))?;
     }
-    context.finish()
+    reader.context.finish()
+}
+
+/// The names after `include` in a specification. There are none if its text has a mistake.
+pub(crate) fn included_by(source: &Source, number: usize) -> Vec<String> {
+    let declarations = syntax::parse(source, File::Specification(number)).unwrap_or_default();
+    let names = declarations.iter().filter_map(|one| match &one.value {
+        Declaration::Include(name) => Some(name.value.to_owned()),
+        _ => None,
+    });
+    names.collect()
+}
+
+struct Reader<'a> {
+    source: &'a Source,
+    context: Context<'a>,
+    /// The numbers of the specifications whose reading has begun, and has ended.
+    begun: Vec<usize>,
+    ended: Vec<usize>,
+}
+
+impl Reader<'_> {
+    fn read(&mut self, file: File) -> Result<(), Mistake> {
+        for declaration in syntax::parse(self.source, file)? {
+            if let (Declaration::Include(name), false) = (&declaration.value, file.is_proof()) {
+                self.include(name)?;
+            }
+            for formula in declaration.value.formulas() {
+                quantifier_scope::check(self.source, formula)?;
+            }
+            self.context.declare(&declaration)?;
+        }
+        if let File::Specification(number) = file {
+            self.ended.push(number);
+        }
+        Ok(())
+    }
+
+    fn include(&mut self, Name { span, value: name }: &Name<'_>) -> Result<(), Mistake> {
+        let Some(number) = self.source.number_of(name) else {
+            return Err(span.mistake(format!(
+                "there is no {name}.spec: put it beside this file, and leave out its extension \
+                 here. A program also lists it in `specification!`"
+            )));
+        };
+        if self.begun.contains(&number) {
+            let message = format!("{name}.spec is a part of this specification already");
+            return Err(span.mistake(message + ": remove this line"));
+        }
+        self.begun.push(number);
+        self.read(File::Specification(number))
+    }
 }

@@ -81,5 +81,5 @@ pub use refinement::{
 };
 pub use remarks::{Assumption, Quote, Remark};
 pub use report::{Cause, Counterexample, Failure, GuardReport, Report, Run, Verdict};
-pub use source::SpecificationError;
+pub use source::{Included, SpecificationError};
 pub use specification::{ReadError, Specification};

@@ -5,13 +5,22 @@ use std::ops::Range;
 
 use annotate_snippets::{AnnotationKind, Group, Level, Renderer, Snippet};
 
-/// One of the two files of a specification.
+/// One of the two files of a specification. The number is 0 for the specification itself, and
+/// counts those that it [includes](Included) from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum File {
     /// `NAME.spec`, which says what the protocol does and guarantees. A reader has to trust it.
-    Specification,
+    Specification(usize),
     /// `NAME.proof`, which says why the safety properties hold. The prover checks all of it.
-    Proof,
+    Proof(usize),
+}
+
+impl File {
+    pub(crate) const OWN: [Self; 2] = [Self::Specification(0), Self::Proof(0)];
+
+    pub(crate) fn is_proof(self) -> bool {
+        matches!(self, Self::Proof(_))
+    }
 }
 
 /// A range of bytes in a file.
@@ -42,28 +51,64 @@ pub struct Mistake {
     message: String,
 }
 
-/// The name and the two files of a specification.
-#[derive(Debug)]
+/// The two files of a specification that a line `include "NAME"` names.
+#[derive(Clone, Debug)]
+pub struct Included {
+    pub(crate) name: Cow<'static, str>,
+    pub(crate) specification: Cow<'static, str>,
+    pub(crate) proof: Cow<'static, str>,
+}
+
+impl Included {
+    /// The texts of `NAME.spec` and `NAME.proof`.
+    pub const fn new(name: &'static str, specification: &'static str, proof: &'static str) -> Self {
+        Self {
+            name: Cow::Borrowed(name),
+            specification: Cow::Borrowed(specification),
+            proof: Cow::Borrowed(proof),
+        }
+    }
+}
+
+/// The name and the files of a specification.
+#[derive(Clone, Debug)]
 pub(crate) struct Source {
     pub name: Cow<'static, str>,
     pub specification: Cow<'static, str>,
     pub proof: Cow<'static, str>,
+    /// All that it includes, directly or not.
+    pub included: Cow<'static, [Included]>,
 }
 
 impl Source {
     pub(crate) fn text(&self, file: File) -> &str {
         // `specification!` fills a `static`, so it cannot do this itself.
         quorate_text::included(match file {
-            File::Specification => &self.specification,
-            File::Proof => &self.proof,
+            File::Specification(0) => &self.specification,
+            File::Proof(0) => &self.proof,
+            File::Specification(number) => &self.included[number - 1].specification,
+            File::Proof(number) => &self.included[number - 1].proof,
         })
     }
 
+    /// The names of the specification and of those that it includes, by their numbers.
+    fn names(&self) -> impl Iterator<Item = &str> {
+        let included = self.included.iter().map(|included| &*included.name);
+        std::iter::once(&*self.name).chain(included)
+    }
+
+    /// The number that the [files](File) of the specification with this name have.
+    pub(crate) fn number_of(&self, name: &str) -> Option<usize> {
+        self.names().position(|known| known == name)
+    }
+
     fn file_name(&self, file: File) -> String {
-        match file {
-            File::Specification => format!("{}.spec", self.name),
-            File::Proof => format!("{}.proof", self.name),
-        }
+        let (number, extension) = match file {
+            File::Specification(number) => (number, "spec"),
+            File::Proof(number) => (number, "proof"),
+        };
+        let name = self.names().nth(number).unwrap_or_default();
+        format!("{name}.{extension}")
     }
 
     /// The text of a span, on one line and without comments.

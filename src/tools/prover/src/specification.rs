@@ -11,21 +11,30 @@ use crate::prover::{Effort, Prover};
 #[cfg(feature = "refinement")]
 use crate::refinement::program::Program;
 use crate::report::{GuardReport, Report, Run};
-use crate::source::{File, Source, SpecificationError};
+use crate::source::{File, Included, Source, SpecificationError};
 
 /// Embeds the files `NAME.spec` and `NAME.proof` as a [`Specification`]. The files must stand in
-/// the folder of the source file that uses the macro, and the second may be empty.
+/// the folder of the source file that uses the macro, and the second may be empty. Any further
+/// names are those of all specifications that the first includes, directly or not.
 ///
 /// ```text
 /// static RAFT: Specification = specification!("raft");
+/// static STORE: Specification = specification!("store", "raft", "linearizable");
 /// ```
 #[macro_export]
 macro_rules! specification {
-    ($name:literal) => {
-        $crate::Specification::new(
+    ($name:literal $(, $included:literal)* $(,)?) => {
+        $crate::Specification::including(
             $name,
             include_str!(concat!($name, ".spec")),
             include_str!(concat!($name, ".proof")),
+            const {
+                &[$($crate::Included::new(
+                    $included,
+                    include_str!(concat!($included, ".spec")),
+                    include_str!(concat!($included, ".proof")),
+                )),*]
+            },
         )
     };
 }
@@ -60,6 +69,24 @@ pub(crate) fn stem(path: &Path) -> String {
     stems.next().unwrap_or(&path).into()
 }
 
+/// Reads the two files with this name. `folder` is empty, or ends with a separator.
+fn read_files(folder: &str, name: &str) -> Result<Included, ReadError> {
+    let read = |extension: &str| {
+        let path = PathBuf::from(format!("{folder}{name}.{extension}"));
+        quorate_text::read(&path).map_err(|error| ReadError { path, error })
+    };
+    let specification = read("spec")?;
+    let proof = match read("proof") {
+        Err(missing) if missing.error.kind() == io::ErrorKind::NotFound => String::new(),
+        proof => proof?,
+    };
+    Ok(Included {
+        name: name.to_owned().into(),
+        specification: specification.into(),
+        proof: proof.into(),
+    })
+}
+
 /// The line breaks that leave one empty line between a proof and an addition to it.
 pub(crate) fn separator(proof: &str) -> &'static str {
     match proof.bytes().last() {
@@ -72,10 +99,21 @@ pub(crate) fn separator(proof: &str) -> &'static str {
 impl Specification {
     /// A specification for a `static`. Messages call its two texts `NAME.spec` and `NAME.proof`.
     pub const fn new(name: &'static str, specification: &'static str, proof: &'static str) -> Self {
+        Self::including(name, specification, proof, &[])
+    }
+
+    /// As [`Specification::new`], with all specifications that it includes, directly or not.
+    pub const fn including(
+        name: &'static str,
+        specification: &'static str,
+        proof: &'static str,
+        included: &'static [Included],
+    ) -> Self {
         Self::of(Source {
             name: Cow::Borrowed(name),
             specification: Cow::Borrowed(specification),
             proof: Cow::Borrowed(proof),
+            included: Cow::Borrowed(included),
         })
     }
 
@@ -85,27 +123,35 @@ impl Specification {
             name: Cow::Owned(name.into()),
             specification: Cow::Owned(specification.into()),
             proof: Cow::Owned(proof.into()),
+            included: Cow::Borrowed(&[]),
         })
     }
 
-    /// Reads `PATH.spec`, and `PATH.proof` if it exists. `path` may end with either extension.
+    /// Reads `PATH.spec`, and `PATH.proof` if it exists. `path` may end with either extension. The
+    /// specifications that it includes are read from the same folder.
     ///
     /// # Errors
     ///
-    /// If the first file is missing, or if either cannot be read.
+    /// If the first file is missing, or if a file cannot be read.
     pub fn read(path: &Path) -> Result<Self, ReadError> {
         let stem = stem(path);
-        let read = |extension: &str| {
-            let path = PathBuf::from(format!("{stem}.{extension}"));
-            quorate_text::read(&path).map_err(|error| ReadError { path, error })
-        };
-        let specification = read("spec")?;
-        let proof = match read("proof") {
-            Err(missing) if missing.error.kind() == io::ErrorKind::NotFound => String::new(),
-            proof => proof?,
-        };
         let name = stem.rsplit(std::path::is_separator).next().unwrap_or(&stem);
-        Ok(Self::from_text(name, &specification, &proof))
+        let folder = &stem[..stem.len() - name.len()];
+        let own = read_files(folder, name)?;
+        let mut source = Self::from_text(name, &own.specification, &own.proof).source;
+        let mut names = language::included_by(&source, 0);
+        while let Some(name) = names.pop() {
+            if source.number_of(&name).is_some() {
+                continue;
+            }
+            match read_files(folder, &name) {
+                // The error then shows the line that names it.
+                Err(missing) if missing.error.kind() == io::ErrorKind::NotFound => continue,
+                files => source.included.to_mut().push(files?),
+            }
+            names.extend(language::included_by(&source, source.included.len()));
+        }
+        Ok(Self::of(source))
     }
 
     const fn of(source: Source) -> Self {
@@ -122,7 +168,17 @@ impl Specification {
     #[must_use]
     pub fn extended(&self, addition: &str) -> Self {
         let proof = [self.proof(), separator(self.proof()), addition].concat();
-        Self::from_text(self.name(), self.text(), &proof)
+        self.with_texts(self.text(), &proof)
+    }
+
+    /// A specification with other texts, which has the same name and includes the same files.
+    #[must_use]
+    pub fn with_texts(&self, specification: &str, proof: &str) -> Self {
+        Self::of(Source {
+            specification: Cow::Owned(specification.into()),
+            proof: Cow::Owned(proof.into()),
+            ..self.source.clone()
+        })
     }
 
     /// The name of the two files, without their extensions.
@@ -132,12 +188,12 @@ impl Specification {
 
     /// The text of `NAME.spec`.
     pub fn text(&self) -> &str {
-        self.source.text(File::Specification)
+        self.source.text(File::Specification(0))
     }
 
     /// The text of `NAME.proof`.
     pub fn proof(&self) -> &str {
-        self.source.text(File::Proof)
+        self.source.text(File::Proof(0))
     }
 
     /// The names of the `safety` lines, in the order of the text.

@@ -34,6 +34,7 @@ impl Context<'_> {
 
     fn add_meaning(&mut self, declaration: &At<Declaration<'_>>) -> Result<(), Mistake> {
         match &declaration.value {
+            Declaration::Include(_) => Ok(()),
             Declaration::Sort {
                 name,
                 is_ordered,
@@ -105,7 +106,8 @@ impl Context<'_> {
         }
         let is_trusted = match value {
             Declaration::Symbol { kind, .. } => *kind != Kind::Ghost,
-            Declaration::Sort { .. }
+            Declaration::Include(_)
+            | Declaration::Sort { .. }
             | Declaration::Quorum { .. }
             | Declaration::Axiom(_)
             | Declaration::Safety { .. }
@@ -117,7 +119,7 @@ impl Context<'_> {
             | Declaration::Before { .. }
             | Declaration::Run { .. } => false,
         };
-        if is_trusted && span.file == File::Proof {
+        if is_trusted && span.file.is_proof() {
             return Err(span.mistake(
                 "a proof adds only ghosts, definitions, lemmas, invariants and runs: move this to \
                  the specification",
@@ -200,7 +202,7 @@ impl Context<'_> {
             columns,
             is_function: result.is_some(),
         });
-        if name.span.file == File::Specification {
+        if !name.span.file.is_proof() {
             self.system.symbols_of_specification += 1;
         }
         Ok(())
@@ -400,7 +402,7 @@ impl Context<'_> {
             }
         }
         if !invariants.iter().any(|invariant| invariant.is_safety) {
-            let file = File::Specification;
+            let file = File::Specification(0);
             let end = self.source.text(file).trim_end().len();
             let message = "there is nothing to prove: add `safety [NAME] FORMULA`";
             return Err(Span {

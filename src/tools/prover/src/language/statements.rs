@@ -365,7 +365,11 @@ impl Context<'_> {
             (Kind::Ghost, Place::Action(_)) => refuse("is a ghost: change it in `before ACTION`"),
             // Otherwise a proof could change what its specification means.
             _ if self.file_of(symbol) != Some(name.span.file) => {
-                refuse("belongs to the specification: change it there, and not in the proof")
+                refuse(if name.span.file.is_proof() {
+                    "belongs to the specification: change it there, and not in the proof"
+                } else {
+                    "belongs to another specification: only that one may change it"
+                })
             }
             (Kind::Fact, _) if is_emit => Ok(symbol),
             (Kind::Fact, _) => refuse(&format!(

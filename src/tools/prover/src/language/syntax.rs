@@ -30,6 +30,7 @@ pub(super) type Name<'a> = At<&'a str>;
 
 #[derive(Debug)]
 pub(super) enum Declaration<'a> {
+    Include(Name<'a>),
     Sort {
         name: Name<'a>,
         is_ordered: bool,
@@ -84,7 +85,8 @@ impl<'a> Declaration<'a> {
     /// The formulas that stand in the declaration, and not within another formula.
     pub(super) fn formulas(&self) -> Vec<&Formula<'a>> {
         match self {
-            Self::Sort { .. }
+            Self::Include(_)
+            | Self::Sort { .. }
             | Self::Symbol { .. }
             | Self::Quorum { .. }
             | Self::FurtherUses(..)
@@ -358,6 +360,7 @@ peg::parser! {
             / (word("safety") / word("invariant")) mark("[") name:name() mark("]")
                 &quiet!{word("using")} uses:uses()
                 { Declaration::FurtherUses(name, uses) }
+            / quiet!{word("include")} name:string() { Declaration::Include(name) }
             / word("init") body:block() { Declaration::Init(body) }
             / word("action") name:name() parameters:parameters() body:block()
                 { Declaration::Action { name, parameters, body } }
@@ -590,7 +593,7 @@ fn habit(
         return None;
     }
     let text = source.text(file);
-    let files = [File::Specification, File::Proof].map(|file| source.text(file));
+    let files = File::OWN.map(|file| source.text(file));
     let is_keyword = |place: &Range<usize>| KEYWORDS.contains(&&text[place.clone()]);
     let mut earlier = syntax_hints::words_before(text, found.start, files).into_iter();
     if let Some(place) = earlier.find(|word| !is_keyword(word)) {

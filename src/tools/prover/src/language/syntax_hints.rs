@@ -168,8 +168,8 @@ const HABITS: &[(&str, &str)] = &[
     (
         "module import include instance instantiate isolate object export extends interpret \
          ---- MODULE EXTENDS INSTANCE",
-        "the language has no modules and no imports, so write everything into one `.spec` file, \
-         whose actions are all exported",
+        "the language has no modules, and all actions are exported. To read another `.spec` file \
+         at this place, write `include \"NAME\"`",
     ),
 ];
 

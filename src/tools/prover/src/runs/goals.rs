@@ -8,7 +8,7 @@ use super::transitions::{Move, Transitions, differs};
 use crate::logic::{
     Action, Assigned, Binder, Formula, Kind, Side, SymbolId, System, Update, VariableId,
 };
-use crate::source::{File, Span};
+use crate::source::Span;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Goal {
@@ -171,7 +171,7 @@ impl Goal {
             }
             let mut seen = Vec::new();
             for (place, update) in action.updates.iter().enumerate() {
-                if update.span.file != File::Specification || Alarm::of(update, alarms).is_some() {
+                if update.span.file.is_proof() || Alarm::of(update, alarms).is_some() {
                     continue;
                 }
                 goals.push(Self::Change {

@@ -17,6 +17,7 @@ mod brute_force;
 mod error_messages;
 mod fixtures;
 mod generator;
+mod includes;
 mod language;
 mod modes;
 mod mutants;
