@@ -1,13 +1,15 @@
 //! The properties of Figure 3, and the model that has them.
 //!
-//! Four are statements about any two running servers in one state. The fifth, Leader Append-Only,
-//! is about steps. Refinement checks it: no action of `raft.spec` lets a leader replace an entry.
+//! Four are statements about any two servers, at any two moments of a run. The fifth, Leader
+//! Append-Only, is about steps. Refinement checks it: no action of `raft.spec` lets a leader
+//! replace an entry.
 
 use quorate_checker::calls::REPLIES;
 use quorate_checker::prelude::*;
 use quorate_checker::state::NodeState;
+use quorate_machine::Seq;
 use quorate_papers::raft::Command::{Get, Set};
-use quorate_papers::raft::{Entry, Raft, Role, Timer, Variables};
+use quorate_papers::raft::{Entry, Raft, Role, Term, Timer, Variables};
 
 use super::{Limits, abstraction, obsolete, state_view};
 
@@ -33,8 +35,9 @@ pub const STATE_MACHINE_SAFETY: Property = Property {
 pub(super) type Model = ModelOf<Raft>;
 /// The state of a running server.
 pub type Server = State<MachineOf<Raft>>;
-/// A running server with its id.
-type Named<'a> = (NodeId, &'a Server);
+type Node = NodeState<MachineOf<Raft>>;
+/// Something that is known of a server at one moment, with the server's id.
+type Of<'a, T> = (NodeId, &'a T);
 
 /// The model of a row, with all properties that every model has.
 pub(super) fn model(bounds: &BoundsOf<Raft, Limits>) -> Model {
@@ -50,15 +53,11 @@ pub(super) fn model(bounds: &BoundsOf<Raft, Limits>) -> Model {
         // Each step of each server must be allowed by `raft.spec`.
         .refines(abstraction::refinement())
         .linearizable(|variables: &mut Variables, command| command.apply(variables))
-        // `of_nodes` declares that a property reads only the states of the nodes.
-        .always(of_nodes(ELECTION_SAFETY), |all| pairs(all, election_safety))
-        .always(of_nodes(LOG_MATCHING), |all| pairs(all, log_matching))
-        .always(of_nodes(LEADER_COMPLETENESS), |all| {
-            pairs(all, leader_completeness)
-        })
-        .always(of_nodes(STATE_MACHINE_SAFETY), |all| {
-            pairs(all, state_machine_safety)
-        });
+        // Each of these compares a part of a server's state with that of another, or its own past.
+        .always_between(ELECTION_SAFETY, term_led, election_safety)
+        .always_between(LOG_MATCHING, log, log_matching)
+        .always_between(LEADER_COMPLETENESS, Progress::of, leader_completeness)
+        .always_between(STATE_MACHINE_SAFETY, Progress::of, state_machine_safety);
     if bounds.scripts.is_empty() {
         // Without clients there are no replies, so this default property is removed.
         return model.except(REPLIES);
@@ -92,30 +91,27 @@ fn limited(mut model: Model, Limits { terms, heartbeats }: Limits) -> Model {
         )
 }
 
-/// Requires a condition of every two different running servers, in both orders.
-fn pairs(
-    all: &[&NodeState<MachineOf<Raft>>],
-    condition: fn(Named<'_>, Named<'_>) -> Result<(), Evidence>,
-) -> Result<(), Evidence> {
-    for one in all.running() {
-        for other in all.running().filter(|other| other.0 != one.0) {
-            condition(one, other)?;
-        }
-    }
-    Ok(())
+fn term_led(node: &Node) -> Option<Term> {
+    let leader = node.up().filter(|server| leads(server))?;
+    Some(leader.durable.current_term)
 }
 
-fn election_safety((a, one): Named<'_>, (b, other): Named<'_>) -> Result<(), Evidence> {
-    let term = one.durable.current_term;
+fn election_safety((a, term): Of<'_, Term>, (b, other): Of<'_, Term>) -> Result<(), Evidence> {
     require!(
-        !(leads(one) && leads(other) && other.durable.current_term == term),
+        a == b || term != other,
         "{a} and {b} both lead term {term}."
     )
 }
 
-fn log_matching((a, one): Named<'_>, (b, other): Named<'_>) -> Result<(), Evidence> {
-    let common = common_count(one, other);
-    let (ours, theirs) = (&one.durable.log, &other.durable.log);
+fn log(node: &Node) -> Option<Seq<Entry>> {
+    Some(node.durable()?.log.clone())
+}
+
+fn log_matching(
+    (a, ours): Of<'_, Seq<Entry>>,
+    (b, theirs): Of<'_, Seq<Entry>>,
+) -> Result<(), Evidence> {
+    let common = ours.shared_prefix(theirs);
     let later = ours.suffix(common).zip(theirs.suffix(common));
     for (index, (our, their)) in (common + 1..).zip(later) {
         require!(
@@ -129,28 +125,63 @@ fn log_matching((a, one): Named<'_>, (b, other): Named<'_>) -> Result<(), Eviden
     Ok(())
 }
 
-fn leader_completeness((a, leader): Named<'_>, (b, other): Named<'_>) -> Result<(), Evidence> {
-    let term = leader.durable.current_term;
-    if !leads(leader) || term < other.durable.current_term {
+/// The log of a server that leads or has applied something.
+#[derive(PartialEq)]
+struct Progress {
+    term: Term,
+    leads: bool,
+    applied: usize,
+    log: Seq<Entry>,
+}
+
+impl Progress {
+    fn of(node: &Node) -> Option<Self> {
+        let server = node.up()?;
+        let (leads, applied) = (leads(server), applied_count(server));
+        (leads || applied > 0).then(|| Self {
+            term: server.durable.current_term,
+            leads,
+            applied,
+            log: server.durable.log.clone(),
+        })
+    }
+
+    fn entry(&self, place: usize) -> &Entry {
+        self.log.get(place).expect("an applied entry is in the log")
+    }
+}
+
+fn leader_completeness(earlier: Of<'_, Progress>, later: Of<'_, Progress>) -> Result<(), Evidence> {
+    // A leader need not have an entry that is yet to be appended in its own term.
+    let ((a, leader), (b, other)) = if earlier.1.term > later.1.term {
+        (earlier, later)
+    } else {
+        (later, earlier)
+    };
+    if !leader.leads {
         return Ok(());
     }
-    let common = common_count(leader, other);
+    let common = leader.log.shared_prefix(&other.log);
     require!(
-        applied_count(other) <= common,
-        "{a} leads term {term}, but lacks {:?}, which {b} has applied at index {}.",
-        applied(other)[common],
+        other.applied <= common,
+        "{a} leads term {}, but lacks {:?}, which {b} has applied at index {}.",
+        leader.term,
+        other.entry(common),
         common + 1
     )
 }
 
-fn state_machine_safety((a, one): Named<'_>, (b, other): Named<'_>) -> Result<(), Evidence> {
-    let common = common_count(one, other);
+fn state_machine_safety(
+    (a, one): Of<'_, Progress>,
+    (b, other): Of<'_, Progress>,
+) -> Result<(), Evidence> {
+    let common = one.log.shared_prefix(&other.log);
     require!(
-        applied_count(one).min(applied_count(other)) <= common,
+        one.applied.min(other.applied) <= common,
         "At index {}, {a} has applied {:?}, but {b} has applied {:?}.",
         common + 1,
-        applied(one)[common],
-        applied(other)[common]
+        one.entry(common),
+        other.entry(common)
     )
 }
 
@@ -169,9 +200,4 @@ pub fn applied(server: &Server) -> Vec<&Entry> {
 fn applied_count(server: &Server) -> usize {
     // A seeded bug may have deleted some of the applied entries.
     server.volatile.last_applied.min(server.durable.log.len())
-}
-
-/// The number of entries up to the first index at which the two logs differ.
-fn common_count(one: &Server, other: &Server) -> usize {
-    one.durable.log.shared_prefix(&other.durable.log)
 }

@@ -4,6 +4,7 @@
 
 pub mod action;
 pub mod ghost;
+pub(crate) mod memory;
 mod network_partition;
 pub mod state;
 pub(crate) mod symmetry_signature;

@@ -173,11 +173,8 @@ impl<'a> Images<'a> {
             .ghosts
             .entry(state.environment.ghost.clone())
             .or_insert_with(|| state.environment.ghost.permuted(permutation));
-        ModelState {
-            nodes,
-            network: Shared::new(envelopes),
-            environment: permutation.environment(model, &state.environment, ghost.clone()),
-        }
+        let environment = permutation.environment(model, &state.environment, ghost.clone());
+        ModelState::new(nodes, Shared::new(envelopes), environment)
     }
 
     fn envelope(&mut self, envelope: &Shared<DynEnvelope>) -> Shared<DynEnvelope> {

@@ -14,6 +14,8 @@ pub(crate) mod safety;
 
 pub(crate) mod steps;
 
+mod whole_run;
+
 pub(crate) mod refinement;
 
 mod liveness;

@@ -32,6 +32,7 @@ use crate::nodes::variant_switches::{Part, without};
 use crate::properties::property::{Condition, DynProperty, Kind, Plan, Property, Scope};
 use crate::properties::refinement::REFINES;
 use crate::states::ghost::DynGhost;
+use crate::states::memory::Between;
 use crate::states::state::{FailureKind, Parts};
 use crate::states::symmetry_signature::Permute;
 use crate::states::transition_kind::TransitionKind;
@@ -102,6 +103,8 @@ pub struct DynModel {
     pub(crate) property_names: PropertyNames,
     /// The conditions of those properties that [`ClusterModel::each_step`] has added.
     pub(super) step_properties: Vec<StepProperty>,
+    /// The properties that [`ClusterModel::always_between`] has added.
+    pub(crate) between: Vec<Arc<dyn Between>>,
     pub(crate) liveness: Liveness,
     /// The [`HistoryCheck`](crate::calls::HistoryCheck), if there is one.
     pub(crate) specification: Option<Arc<dyn Any + Send + Sync>>,
@@ -267,6 +270,7 @@ impl DynModel {
                 ever_added: Vec::new(),
             },
             step_properties: Vec::new(),
+            between: Vec::new(),
             liveness: Liveness::default(),
             specification: None,
             conformance: None,

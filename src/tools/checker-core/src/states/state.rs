@@ -17,6 +17,7 @@ pub use crate::nodes::input::{DynEnvelope, Envelope, Notice, Turn};
 pub(crate) use crate::nodes::node::DynNode;
 pub use crate::nodes::node::{Failure, FailureKind, NodeState};
 use crate::states::ghost::{DynGhost, Ghost};
+use crate::states::memory::Memory;
 pub(crate) use crate::states::state::parts::Parts;
 use crate::values::value::Shared;
 
@@ -174,9 +175,20 @@ pub struct ModelState {
     pub network: Messages,
     /// The clients, the ghost and the remaining faults.
     pub environment: Environment,
+    pub(crate) memory: Memory,
 }
 
 impl ModelState {
+    /// A state that remembers no earlier one.
+    pub fn new(nodes: Box<[DynNode]>, network: Messages, environment: Environment) -> Self {
+        Self {
+            nodes,
+            network,
+            environment,
+            memory: Memory::default(),
+        }
+    }
+
     /// The node of this id, if there is one.
     pub fn node(&self, id: NodeId) -> Option<&DynNode> {
         usize::try_from(id.0).ok().and_then(|i| self.nodes.get(i))
@@ -215,7 +227,9 @@ impl ModelState {
     }
 
     pub(crate) fn parts(&self) -> Parts<'_> {
-        Parts::new(&self.nodes, &*self.network, &self.environment)
+        let mut parts = Parts::new(&self.nodes, &*self.network, &self.environment);
+        parts.memory = Some(&self.memory);
+        parts
     }
 }
 

@@ -20,6 +20,7 @@ use crate::nodes::input::NodeInput;
 use crate::nodes::node::{Detail, Effect, Status};
 use crate::nodes::panics::raise;
 use crate::states::action::Action;
+use crate::states::memory::Memory;
 use crate::states::state::{
     Adversary, Attempt, Client, DynEnvelope, DynNode, Environment, Failure, ModelState, NEW_CALL,
 };
@@ -139,6 +140,7 @@ impl DynModel {
                 },
                 failure: None,
             },
+            memory: Memory::default(),
         }
     }
 
@@ -270,7 +272,7 @@ impl DynModel {
     fn crash(&self, last: &ModelState, node: NodeId) -> Option<ModelState> {
         let crashed = last.node(node)?.crashed()?;
         let mut next = last.clone();
-        next.nodes[usize::try_from(node.0).ok()?] = crashed;
+        self.replace_node(&mut next, node, crashed);
         self.on_crash(&mut next.environment, node)?;
         if self.has_notices() {
             for peer in self.correct_nodes() {
@@ -283,6 +285,13 @@ impl DynModel {
         }
         self.drop_obsolete(&mut next, node);
         Some(next)
+    }
+
+    /// Gives a node its next state, and remembers the one that it leaves.
+    pub(crate) fn replace_node(&self, state: &mut ModelState, node: NodeId, next: DynNode) {
+        let before = std::mem::replace(&mut state.nodes[node.0 as usize], next);
+        let (memory, nodes) = (&mut state.memory, &state.nodes);
+        memory.record(&self.between, nodes, node, &before);
     }
 
     /// Updates the environment when a node crashes. Returns `None` if the budget of crashes is used
@@ -364,7 +373,7 @@ impl DynModel {
             return None;
         }
         let mut next = last.clone();
-        next.nodes[usize::try_from(node.0).ok()?] = after.clone();
+        self.replace_node(&mut next, node, after.clone());
         if !new.is_empty() {
             next.network = if has_queues {
                 self.enqueue(&last.network, &new)

@@ -17,3 +17,4 @@ mod signatures;
 mod tables;
 mod traces;
 mod user_mistakes;
+mod whole_run;

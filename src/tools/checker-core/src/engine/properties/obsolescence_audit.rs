@@ -303,11 +303,11 @@ impl Space<'_> {
         let network = envelopes
             .iter()
             .map(|envelope| interner.envelope_content(*envelope));
-        let state = ModelState {
-            nodes: interner.node_contents(nodes).into_iter().cloned().collect(),
-            network: Shared::new(network.cloned().collect()),
-            environment: interner.environment_content(environment).clone(),
-        };
+        let state = ModelState::new(
+            interner.node_contents(nodes).into_iter().cloned().collect(),
+            Shared::new(network.cloned().collect()),
+            interner.environment_content(environment).clone(),
+        );
         let DynEnvelope {
             to, from, message, ..
         } = &**interner.envelope_content(envelope);

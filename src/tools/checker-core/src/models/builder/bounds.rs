@@ -290,7 +290,7 @@ impl DynModel {
     }
 
     /// True if some timers [fire only in fair suffixes](ClusterModel::fires_only_in_fair_suffix).
-    pub(crate) fn defers_timers(&self) -> bool {
+    pub fn defers_timers(&self) -> bool {
         self.bounds.late.is_some()
     }
 

@@ -4,6 +4,7 @@ use std::cell::Cell;
 
 use crate::nodes::input::DynEnvelope;
 use crate::nodes::node::DynNode;
+use crate::states::memory::Memory;
 use crate::states::state::{Environment, ModelState};
 use crate::values::value::Shared;
 
@@ -20,6 +21,8 @@ pub struct Parts<'a> {
     were_read: Cell<bool>,
     /// The clients, the ghost and the remaining faults.
     pub environment: &'a Environment,
+    /// The earlier states of the nodes, if the state is one of a single run.
+    pub(crate) memory: Option<&'a Memory>,
 }
 
 impl<'a> Parts<'a> {
@@ -35,6 +38,7 @@ impl<'a> Parts<'a> {
             was_any_read: Cell::new(false),
             were_all_read: Cell::new(false),
             environment,
+            memory: None,
         }
     }
 
@@ -60,6 +64,7 @@ impl<'a> Parts<'a> {
             nodes: self.nodes().iter().copied().cloned().collect(),
             network: Shared::new(self.messages().iter().copied().cloned().collect()),
             environment: self.environment.clone(),
+            memory: self.memory.cloned().unwrap_or_default(),
         }
     }
 
