@@ -135,7 +135,7 @@ where
         let described = Arc::clone(&bounds);
         let kind = Kind::Holds {
             before: self.about,
-            clauses: Box::new(move || described.clauses()),
+            clauses: Box::new(move |clients| described.clauses(clients)),
             after: None,
         };
         self.row(name, bounds, kind)
@@ -355,7 +355,8 @@ enum Kind {
     /// The parts of the description, between which stands the size of the model.
     Holds {
         before: Option<&'static str>,
-        clauses: Box<dyn Fn() -> Vec<String> + Send + Sync>,
+        /// This gets the number of the model's clients.
+        clauses: Box<dyn Fn(usize) -> Vec<String> + Send + Sync>,
         after: Option<&'static str>,
     },
     Breaks(Seeded),
@@ -391,7 +392,7 @@ impl Entry {
                     let summary: &String = summary.get_or_init(|| {
                         let mut all = Vec::from_iter(before.map(str::to_owned));
                         all.push(model.size_in_words());
-                        all.extend(clauses());
+                        all.extend(clauses(model.scripts.len()));
                         all.extend(after.map(str::to_owned));
                         all.join("; ")
                     });

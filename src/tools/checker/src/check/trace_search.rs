@@ -9,7 +9,7 @@ use quorate_checker_core::tooling::{Condition, DynModel, Parts, Scope, guarded};
 
 use crate::action::Action;
 use crate::brute_force;
-use crate::check::{Check, Settings};
+use crate::check::{Check, Expected, Settings};
 use crate::engine::{Options, Watch, example, ignore_progress, search};
 use crate::error::CheckError;
 use crate::property::Kind;
@@ -36,7 +36,8 @@ const STATES_MAX: usize = 1_000_000;
 impl Check {
     /// Finds a shortest counterexample or, if the model has none, a shortest run in which all calls
     /// return without a crash. Among such runs, it chooses one that ends with the most `sometimes`
-    /// properties true. Returns `None` if the first million states contain no such run.
+    /// properties true. Returns `None` if the first million states contain no such run, or for a
+    /// seeded bug that is not caught.
     ///
     /// If a violation lies too deep for a breadth-first search, the trace may not be a shortest
     /// one, and its text says so. A [deep](Check::deep) model that is known to hold is not searched
@@ -66,7 +67,7 @@ impl Check {
                 return Ok(Some(violation.trace));
             }
             // A good run would suggest that the model has no counterexample.
-            if was_stopped {
+            if was_stopped || matches!(self.expected, Expected::Violates { .. }) {
                 return Ok(None);
             }
         }

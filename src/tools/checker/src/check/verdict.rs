@@ -178,9 +178,10 @@ impl Check {
                     format!("expected {property:?} violated in {steps} steps, found {found}")
                 })
             }
-            (Expected::Violates { property, .. }, Verdict::Pass) => {
-                Some(format!("expected a violation of {property:?}, which holds"))
-            }
+            (Expected::Violates { property, .. }, Verdict::Pass) => Some(format!(
+                "expected a violation of {property:?}, which holds: add the faults or requests \
+                     that the bug needs, or name the property that it does break"
+            )),
             (Expected::Violates { property, .. }, Verdict::Inconclusive { .. }) => Some(format!(
                 "expected a violation of {property:?}, and found none in the states that were \
                  searched"

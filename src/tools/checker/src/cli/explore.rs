@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use quorate_drawing::terminal::fit;
 
 use crate::check::{Check, Suite};
-use crate::cli::printing::no_verdict;
+use crate::cli::printing::{no_verdict, warn_of_unknown_function};
 use crate::cli::{progress, saved_traces};
 use crate::presentation::explorer::{Catalogue, Session, serve_forever, usual_model};
 
@@ -42,6 +42,7 @@ pub(super) fn explore(
     address: Address,
 ) -> Result<ExitCode, String> {
     let listener = listen(address)?;
+    warn_of_unknown_function(protocol, check);
     let mut violation = None;
     if (is_named || is_only_protocol) && check.may_have_counterexample() {
         let search = progress::watched(check, |watch| check.violation(protocol.name, watch))?;

@@ -1,5 +1,6 @@
 //! The formatting that several commands share.
 
+use quorate_drawing::code::Sources;
 use quorate_drawing::terminal::{Column, fit, labelled};
 
 use crate::check::{Check, Expected, Size, Suite};
@@ -18,6 +19,22 @@ pub(super) fn print_wrapped(label: &str, text: &str) {
 /// Prints an error after the name of the program, within the width of the terminal.
 pub(super) fn print_error(error: &str) {
     eprintln!("{}", fit(&format!("{}: {error}", program())));
+}
+
+/// Says so if the file of a suite lacks the function that a seeded bug claims to change.
+pub(super) fn warn_of_unknown_function(suite: &Suite, bug: &Check) {
+    let sources = Sources::nearby();
+    if let Some(function) = suite.function_changed_by(bug)
+        && sources.text(function.file.as_ref()).is_some()
+        && !function.exists(&sources)
+    {
+        print_error(&format!(
+            "warning: {} has no function `{}`, or several: correct `.changes(..)` of {}",
+            function.file,
+            function.name,
+            bug.name()
+        ));
+    }
 }
 
 /// The first column of a table that needs its room for other columns.

@@ -5,9 +5,9 @@ use std::process::ExitCode;
 
 use quorate_drawing::{Counterexample, svg, text};
 
-use crate::check::{Check, Suite};
+use crate::check::{Check, Expected, Suite};
 use crate::cli::arguments::TraceFormat;
-use crate::cli::printing::no_verdict;
+use crate::cli::printing::{no_verdict, warn_of_unknown_function};
 use crate::cli::{progress, saved_traces};
 use crate::presentation::export::json;
 use crate::traces::counterexample::describe;
@@ -41,12 +41,18 @@ pub(super) fn trace(
     format: TraceFormat,
 ) -> Result<ExitCode, String> {
     let name = check.name();
+    warn_of_unknown_function(protocol, check);
     let trace = if let Some(property) = &property {
         check.trace_to(protocol.name, property)
     } else {
         let search = progress::watched(check, |watch| check.watched_trace(protocol.name, watch))?;
         if search.was_stopped && matches!(search.found, Ok(None)) {
             return Err("the search was stopped before it had a trace".to_owned());
+        }
+        if let (Expected::Violates { property, .. }, Ok(None)) = (check.expected, &search.found) {
+            return Err(format!(
+                "there is no trace: the bug {name} is not caught, since {property:?} holds"
+            ));
         }
         search.found
     };

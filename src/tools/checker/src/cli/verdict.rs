@@ -251,8 +251,12 @@ fn print_details(report: &Report) {
         Engine::Stateright => "stateright",
         Engine::Quorate => "quorate's own",
     };
+    let noun = match report.properties {
+        1 => "property",
+        _ => "properties",
+    };
     let figures = format!(
-        "{engine}, {} states, {} transitions, {} properties, {:.2} s",
+        "{engine}, {} states, {} transitions, {} {noun}, {:.2} s",
         thousands(report.unique),
         thousands(report.generated),
         report.properties,

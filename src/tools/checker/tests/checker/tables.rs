@@ -133,6 +133,18 @@ fn a_bug_that_changes_nothing_is_not_caught() {
         .breaks(UNIQUE, twice());
     let report = suite.bugs[0].run("tickets", &Settings::default(), &mut ignore_progress);
     assert!(report.unwrap().mismatch.is_some());
+    assert!(suite.bugs[0].trace("tickets").unwrap().is_none());
+}
+
+#[test]
+fn a_description_counts_the_clients_that_a_row_adds_later() {
+    let mut suite = Suite::named("tickets", "");
+    suite
+        .table(model)
+        .holds("more", twice())
+        .with(|model| model.client([Take]));
+    let summary = suite.models[0].summary();
+    assert!(summary.contains("[Take, Take], and 1 more"), "{summary}");
 }
 
 #[test]

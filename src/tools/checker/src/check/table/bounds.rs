@@ -261,12 +261,15 @@ impl<P: Protocol, L> BoundsOf<P, L> {
 
 impl<M: Machine, R: Debug, L: Debug + Default> Bounds<M, R, L> {
     /// The nodes that may crash, the scripts, and the settings and limits that are not the
-    /// defaults, each as a clause. The model must have been made.
-    pub(super) fn clauses(&self) -> Vec<String> {
+    /// defaults, each as a clause. The model must have been made, and has so many `clients`.
+    pub(super) fn clauses(&self, clients: usize) -> Vec<String> {
         let mut scripts = Vec::new();
         for (script, contacts) in self.scripts.iter().zip(&self.contacts) {
             let requests: Vec<&dyn Debug> = script.iter().map(|request| request as _).collect();
             scripts.push(script_in_words(&requests, *contacts));
+        }
+        if !scripts.is_empty() && clients > scripts.len() {
+            scripts.push(format!("and {} more", clients - scripts.len()));
         }
         let mut values = changed_fields(format!("{:?}", L::default()), &self.limits);
         values.extend(self.changed.get().into_iter().flatten().cloned());
