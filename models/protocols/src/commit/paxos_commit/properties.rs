@@ -7,7 +7,7 @@ use crate::commit::two_phase_commit::atomic_commit::{
     AC5, CALLS_RETURN, FINISHED, UNDER_PARTITIONS, then_commits, with_crashed_coordinator,
     with_properties,
 };
-use crate::commit::two_phase_commit::history::{AC3, History};
+use crate::commit::two_phase_commit::history::{AC3, History, Orphans};
 use crate::common::prelude::*;
 
 pub(super) const VOTES_KEPT: Property = Property {
@@ -23,9 +23,11 @@ const TIMER_FIRINGS_MAX: u32 = 80;
 /// The model of a row, with the properties that hold whether or not crashed nodes restart.
 fn model(bounds: &CommitBounds) -> Model {
     let transactions = bounds.requests().count();
-    let model = with_properties(cluster::model(bounds), transactions, |disk| &disk.branches)
+    let model = with_properties(cluster::model(bounds), transactions)
         // A crash alone causes no abort, unlike in two-phase commit.
-        .always(observed(AC3), |seen| seen.ghost.require_causes_of_aborts())
+        .always(observed(AC3), |seen| {
+            seen.ghost.require_causes_of_aborts(Orphans::Survive)
+        })
         .sometimes(
             "a later ballot finds every participant prepared",
             |snapshot| led(snapshot).any(finds_all_prepared),

@@ -113,28 +113,18 @@ pub(crate) fn then_commits<M: Machine<Call = Call, Event = Event>>(
     )
 }
 
-/// Adds the properties of every protocol of atomic commit. `branches` finds the votes and locks on
-/// a node's disk.
+/// Adds the properties of every protocol of atomic commit.
 pub(crate) fn with_properties<M: Machine<Call = Call, Event = Event>>(
     model: ClusterModel<M, History>,
     transactions: usize,
-    branches: fn(&M::Durable) -> &Branches,
 ) -> ClusterModel<M, History> {
     let model = model
         .always(observed(AC1), |seen| seen.ghost.require_agreement())
         .always(observed(AC2), |seen| seen.ghost.require_unanimity())
         .always(observed(AC4), |seen| !seen.ghost.violations.of(AC4))
-        .always(of_nodes(ONE_LOCK), move |nodes| {
-            nodes.iter().enumerate().try_for_each(|(index, node)| {
-                let Some(own) = node.durable().map(branches) else {
-                    return Ok(());
-                };
-                require!(
-                    own.locks_are_exclusive(),
-                    "n{index} is in doubt about {:?}, two of which write the same key.",
-                    own.in_doubt().collect::<Vec<_>>()
-                )
-            })
+        // The local invariant of both protocols requires the same of the locks on each disk.
+        .always(observed(ONE_LOCK), |seen| {
+            seen.ghost.require_exclusive_votes()
         })
         .sometimes(observed("everybody commits"), |seen| {
             seen.ghost.has_commit()

@@ -17,7 +17,8 @@ pub(crate) const AC2: Property = Property {
 };
 pub(crate) const AC3: Property = Property {
     name: "AC3 no abort without a cause",
-    meaning: "An abort is decided only after a vote of no, a timeout or a crash.",
+    meaning: "An abort is decided only after a vote of no, a timeout or a crash of the \
+        transaction's coordinator.",
 };
 pub(crate) const AC4: Property = Property {
     name: "AC4 decisions are stable",
@@ -37,6 +38,15 @@ pub(super) const READS: Property = Property {
         one.",
 };
 
+/// The fate of a transaction whose coordinator crashes after it has begun the transaction.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Orphans {
+    /// The crash is cause enough for an abort.
+    MayAbort,
+    /// An abort still needs a no vote or a timeout.
+    Survive,
+}
+
 /// The votes and decisions of one transaction.
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Record {
@@ -46,6 +56,8 @@ struct Record {
     committed: NodeSet,
     aborted: NodeSet,
     timed_out: bool,
+    /// True if the coordinator has crashed since it began the transaction.
+    is_orphaned: bool,
 }
 
 impl Record {
@@ -57,11 +69,27 @@ impl Record {
             committed: NodeSet::EMPTY,
             aborted: NodeSet::EMPTY,
             timed_out: false,
+            is_orphaned: false,
         }
     }
 
     fn participants(&self) -> NodeSet {
         self.branches.keys().copied().collect()
+    }
+
+    /// The participants that have voted yes, and have not decided.
+    fn in_doubt(&self) -> NodeSet {
+        self.yes.difference(self.committed.union(self.aborted))
+    }
+
+    /// Records a decision, and returns the nodes that have decided the opposite.
+    fn decide(&mut self, node: NodeId, outcome: Outcome) -> NodeSet {
+        let (same, opposite) = match outcome {
+            Outcome::Commit => (&mut self.committed, self.aborted),
+            Outcome::Abort => (&mut self.aborted, self.committed),
+        };
+        same.insert(node);
+        opposite
     }
 
     /// The value that the transaction writes under this key of this node, if it writes any.
@@ -86,11 +114,12 @@ pub(crate) struct History {
     /// The client requests that have not become a transaction yet.
     calls: Map<u64, Map<NodeId, Writes>>,
     records: Map<Transaction, Record>,
+    /// The transactions whose id a restarted coordinator has given to a later one. The correct code
+    /// has none.
+    replaced: Vec<(Transaction, Record)>,
     /// For each pair `(first, second)` of conflicting transactions, the nodes at which `first`
     /// committed before `second`.
     order: Map<(Transaction, Transaction), NodeSet>,
-    /// True once a node has crashed.
-    pub(super) has_crashed: bool,
     /// The request of an application that is being answered. A node answers in the step of the
     /// request.
     local_call: Option<Call>,
@@ -151,7 +180,9 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
                 transaction,
             } => {
                 let branches = self.calls.remove(call_id).unwrap_or_default();
-                self.records.insert(*transaction, Record::new(branches));
+                if let Some(earlier) = self.records.insert(*transaction, Record::new(branches)) {
+                    self.replaced.push((*transaction, earlier));
+                }
             }
             Event::Refused { call_id, .. } => {
                 self.calls.remove(call_id);
@@ -181,8 +212,13 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
         }
     }
 
-    fn on_crash(&mut self, _: NodeId) {
-        self.has_crashed = true;
+    fn on_crash(&mut self, node: NodeId) {
+        let own = self.records.keys().filter(|id| id.coordinator == node);
+        for id in own.copied().collect::<Vec<_>>() {
+            if let Some(record) = self.records.get_mut(&id) {
+                record.is_orphaned = true;
+            }
+        }
     }
 }
 
@@ -252,16 +288,18 @@ impl History {
     }
 
     fn on_decision(&mut self, node: NodeId, transaction: Transaction, outcome: Outcome) {
+        // A participant applies the outcome to the writes that it has prepared under this id.
+        for (id, earlier) in &mut self.replaced {
+            if *id == transaction && earlier.in_doubt().contains(node) {
+                earlier.decide(node, outcome);
+            }
+        }
         let Some(record) = self.records.get_mut(&transaction) else {
             return;
         };
-        let (same, other) = match outcome {
-            Outcome::Commit => (&mut record.committed, record.aborted),
-            Outcome::Abort => (&mut record.aborted, record.committed),
-        };
-        same.insert(node);
+        let opposite = record.decide(node, outcome);
         let is_stable = require!(
-            !other.contains(node),
+            !opposite.contains(node),
             "{node} decides {outcome:?} for {transaction:?} after it has decided the opposite."
         );
         self.violations.check(AC4, is_stable);
@@ -291,8 +329,14 @@ impl History {
         }
     }
 
+    /// All transactions that have ever begun.
+    fn begun(&self) -> impl Iterator<Item = (&Transaction, &Record)> {
+        let replaced = self.replaced.iter().map(|(id, record)| (id, record));
+        self.records.iter().chain(replaced)
+    }
+
     pub(super) fn require_agreement(&self) -> Result<(), Evidence> {
-        self.records.iter().try_for_each(|(id, record)| {
+        self.begun().try_for_each(|(id, record)| {
             let Record {
                 committed, aborted, ..
             } = record;
@@ -304,7 +348,7 @@ impl History {
     }
 
     pub(super) fn require_unanimity(&self) -> Result<(), Evidence> {
-        self.records.iter().try_for_each(|(id, record)| {
+        self.begun().try_for_each(|(id, record)| {
             require!(
                 record.committed.is_empty() || record.participants().is_subset(record.yes),
                 "The transaction {id:?} is committed at {}, without a yes vote from {}.",
@@ -314,16 +358,40 @@ impl History {
         })
     }
 
-    /// A no vote or a timeout must precede every abort.
-    pub(crate) fn require_causes_of_aborts(&self) -> Result<(), Evidence> {
+    /// A no vote or a timeout must precede every abort, or else a crash that `orphans` excuses.
+    pub(crate) fn require_causes_of_aborts(&self, orphans: Orphans) -> Result<(), Evidence> {
         self.records.iter().try_for_each(|(id, record)| {
+            let is_excused = record.is_orphaned && orphans == Orphans::MayAbort;
             require!(
-                record.aborted.is_empty() || record.timed_out || !record.no.is_empty(),
+                record.aborted.is_empty()
+                    || record.timed_out
+                    || !record.no.is_empty()
+                    || is_excused,
                 "The transaction {id:?} is aborted at {}, although nobody has voted no on it, and \
                  it has not timed out.",
                 record.aborted
             )
         })
+    }
+
+    /// A yes vote locks its keys until the node decides, even if the node forgets the vote.
+    pub(super) fn require_exclusive_votes(&self) -> Result<(), Evidence> {
+        let open = || {
+            let records = self.records.iter();
+            records.filter(|(_, record)| !record.in_doubt().is_empty())
+        };
+        for (first, one) in open() {
+            for (second, other) in open().filter(|(second, _)| first < *second) {
+                for node in one.in_doubt().intersection(other.in_doubt()) {
+                    require!(
+                        !one.conflicts(other, node),
+                        "{node} has voted yes on {first:?} and on {second:?}, which write the same \
+                         key, and has decided neither."
+                    )?;
+                }
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn require_one_order(&self) -> Result<(), Evidence> {

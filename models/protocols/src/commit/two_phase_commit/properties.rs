@@ -8,7 +8,7 @@ use super::atomic_commit::{
     AC5, CALLS_RETURN, FINISHED, TINY_VOTING_MAX, UNDER_PARTITIONS, any_call, local_call,
     participants, then_commits, transaction, with_properties,
 };
-use super::history::{AC3, History, READS, VETO};
+use super::history::{AC3, History, Orphans, READS, VETO};
 use super::refinement;
 use crate::common::prelude::*;
 
@@ -37,12 +37,9 @@ pub(super) fn model(bounds: &Bounds<Commit, Request>) -> Model {
         .random_calls(move |draw| any_call(draw, participants))
         .random_settings(|rng, node| node.voting_max = rng.any_of(TINY_VOTING_MAX))
         .refines(refinement());
-    with_properties(model, bounds.requests().count(), |disk| &disk.branches)
+    with_properties(model, bounds.requests().count())
         .always(observed(AC3), |seen| {
-            if seen.ghost.has_crashed {
-                return Ok(());
-            }
-            seen.ghost.require_causes_of_aborts()
+            seen.ghost.require_causes_of_aborts(Orphans::MayAbort)
         })
         .recovers(FINISHED, TIMER_FIRINGS_MAX, all_transactions_finished)
         .recovers(of_clients(CALLS_RETURN), TIMER_FIRINGS_MAX, nobody_waits)
