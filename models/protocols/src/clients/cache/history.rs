@@ -208,8 +208,7 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
     }
 
     fn on_crash(&mut self, node: NodeId) {
-        // A crash empties the cache, so its past ticks no longer determine the age of any value.
-        self.ticks.remove(&node);
+        // The ticks stay: a value from before the crash must not pass for a young one.
         self.open.retain(|_, open| open.node != node);
     }
 }

@@ -46,7 +46,7 @@ pub(super) const NOBODY_SHED: Property = Property {
 };
 pub(super) const PAID: Property = Property {
     name: "retries are paid for",
-    meaning: "A caller makes no more retries than its budget pays for.",
+    meaning: "Between two restarts, a caller makes no more retries than its budget pays for.",
     // The budget consists of its initial savings, an amount for each new call, and periodic grants.
 };
 
@@ -79,8 +79,7 @@ pub(super) struct History {
     again: BTreeSet<u64>,
     pub(super) executed: Map<RequestId, (Add, i64)>,
     pub(super) callers: Map<NodeId, Caller>,
-    /// The requests that were declined, and that no client has sent again since. `None` in models
-    /// that do not check declined requests.
+    /// The requests that were declined. `None` in models that do not check declined requests.
     pub(super) declined: Option<BTreeSet<RequestId>>,
     pub(super) violations: Violations,
     pub(super) reached: BTreeSet<Reached>,
@@ -136,9 +135,6 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
         if call.again {
             self.again.insert(call.call_id);
         }
-        if let Some(declined) = &mut self.declined {
-            declined.remove(&call.request.request_id);
-        }
     }
 
     fn on_event(&mut self, node: NodeId, event: &Event) {
@@ -190,6 +186,8 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
     }
 
     fn on_crash(&mut self, node: NodeId) {
+        // The limits of a caller hold for each of its boots. Its calls end with the crash, and it
+        // restarts with a closed breaker and a full budget. Violations so far stay recorded.
         self.callers.remove(&node);
     }
 }
@@ -331,7 +329,14 @@ impl History {
             Outcome::Declined => {
                 self.reach(true, Reached::Declined);
                 if let Some(declined) = &mut self.declined {
-                    declined.insert(request.request_id);
+                    let request_id = request.request_id;
+                    declined.insert(request_id);
+                    let is_true = require!(
+                        !self.executed.contains_key(&request_id),
+                        "Call {call_id} is told that {request_id:?} is declined, but the server \
+                         has executed it."
+                    );
+                    self.violations.check(DECLINED, is_true);
                 }
             }
         }
