@@ -44,13 +44,18 @@ fn models(suite: &mut Suite) {
     };
 
     table
+        .holds("crash", clients(2).crashes(1))
+        .with(overlapping)
+        .with(crashing_before_an_answer);
+    table
         .holds("one-client", clients(1))
         .with(|model| on_fair_runs(model.except(OVERLAPS_END)));
     table
         .holds("two-clients", clients(2))
         .about("then a partition lasts")
         .with(overlapping)
-        .with(under_partitions);
+        .with(under_partitions)
+        .for_playground();
     table
         .holds("three-clients", clients(3))
         .about("requests time out in fair suffixes only")
@@ -61,8 +66,4 @@ fn models(suite: &mut Suite) {
             })
         })
         .deep();
-    table
-        .holds("crash", clients(2).crashes(1))
-        .with(overlapping)
-        .with(crashing_before_an_answer);
 }

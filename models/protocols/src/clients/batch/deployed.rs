@@ -38,6 +38,21 @@ pub(super) fn add(suite: &mut Suite) {
     let refusing = |name, refusal| reaching(name, Reached::Refused(refusal));
     let competing = || writers(3, &["a", "b"]).set(little_room);
     table
+        .holds("deployed-crash", competing().crashes(1))
+        .about("a further client appends at the server")
+        .with(|model| {
+            reduced(model)
+                .client_at(SERVER, [append_call(100, "x")])
+                .random_calls(|draw| any_call(draw, 2))
+                .sometimes("the server is at its capacity", |model| {
+                    model.running().any(|(_, node)| node.volatile.taken == 1)
+                })
+        })
+        .with(reaching("a batch is full", Reached::FullBatch))
+        .with(with_crash_effects)
+        .with(refusing("the server is called", Refusal::NoBatcher))
+        .for_playground();
+    table
         .holds("deployed-partition", competing())
         .about("then a partition lasts")
         .with(reduced)
@@ -73,20 +88,6 @@ pub(super) fn add(suite: &mut Suite) {
         .about("one item is longer than a page")
         .with(reduced)
         .with(reading);
-    table
-        .holds("deployed-crash", competing().crashes(1))
-        .about("a further client appends at the server")
-        .with(|model| {
-            reduced(model)
-                .client_at(SERVER, [append_call(100, "x")])
-                .random_calls(|draw| any_call(draw, 2))
-                .sometimes("the server is at its capacity", |model| {
-                    model.running().any(|(_, node)| node.volatile.taken == 1)
-                })
-        })
-        .with(with_crash_effects)
-        .with(refusing("the server is called", Refusal::NoBatcher))
-        .for_playground();
     // The other models drop obsolete messages, such as copies of an answered batch, and so never
     // run the code that must ignore them.
     table

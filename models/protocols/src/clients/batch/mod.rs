@@ -26,8 +26,8 @@ use properties::{BatchBounds, Model, SERVER, reaching, reading, with_crash_effec
 pub fn protocol() -> Suite {
     let summary = "batching: no item is appended twice, and each batcher's items keep their order";
     let mut suite = Suite::named("batch", summary).source("src/protocols/src/clients/batch.rs");
-    models(&mut suite);
     deployed::add(&mut suite);
+    models(&mut suite);
     bugs::add(&mut suite);
     suite
 }

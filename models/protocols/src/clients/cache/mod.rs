@@ -59,10 +59,22 @@ fn models(suite: &mut Suite) {
     let writer = |count| nodes(count).client([Put]);
     let everywhere = || reaching("a put is everywhere", Reached::Everywhere);
 
+    let apart = nodes(3)
+        .client_at(NodeId(1), [Put])
+        .client_at(NodeId(2), [Get, Get]);
+    table
+        .holds("from-boot", apart.crashes(1))
+        .with(everywhere())
+        .with(reaching(
+            "a get is behind, and within its bound",
+            Reached::Behind,
+        ))
+        .with(crashing_before_an_invalidation);
     table
         .holds("two-caches", nodes(3).client([Put, Get]).client([Get]))
         .with(everywhere())
         .by_subsumption()
+        .for_playground()
         .deep();
     table
         .holds("current", writer(2).client([GetCurrent]).client([Get]))

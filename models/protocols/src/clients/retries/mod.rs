@@ -57,6 +57,12 @@ fn all_limits(service: &mut Service) {
     service.share = 1;
 }
 
+/// As [`all_limits`], with periodic grants.
+fn all_timers(service: &mut Service) {
+    all_limits(service);
+    service.retry.granted_percent = 100;
+}
+
 /// `count` nodes, of which the first is the server, and `clients` with one request each.
 fn one_each(count: usize, clients: u64) -> Bounds<Service, Op> {
     (1..=clients).fold(nodes(count), |bounds, id| bounds.client([add(id, 1, 1)]))
@@ -119,14 +125,26 @@ fn models(suite: &mut Suite) {
             })
         }
     };
-
-    let repeated = nodes(3).set(one_retry).client([add(1, 1, 5); 2]);
-    table
-        .holds("sessions", repeated.client([add(2, 1, 5)]).crashes(1))
-        .with(reaching(
+    let answered_again = || {
+        reaching(
             "a request that was done is answered again",
             Reached::Repeated,
-        ));
+        )
+    };
+
+    let first = add(1, 1, 5);
+    let insisting = nodes(3).set(all_timers).client([first, first.again()]);
+    table
+        .holds("from-boot", insisting.crashes(1))
+        .with(answered_again())
+        .with(probing)
+        .with(fills)
+        .with(retrying_twice("a retry is paid for by what was granted"));
+    let repeated = nodes(3).set(one_retry).client([first; 2]);
+    table
+        .holds("sessions", repeated.client([add(2, 1, 5)]).crashes(1))
+        .with(answered_again())
+        .for_playground();
     table.holds("id-conflict", one_id(3)).with(reaching(
         "a request is refused for its name",
         Reached::Conflict,
