@@ -264,6 +264,15 @@ fn of_sessions(suite: &mut Suite) {
             CONVERGENT,
             nodes(2).client([put("x", "A"), put("x", "B"), get("x")]),
         );
+    let reader = nodes(1).client([put("x", "A"), get("x")]);
+    table
+        .bug(
+            "values-not-persisted",
+            "a node keeps its clock in a crash, but not its values",
+        )
+        .changes("boot")
+        .before_boot(|disk| disk.store = Map::new())
+        .breaks(READ_YOUR_WRITES, reader.crashes(1));
 }
 
 /// The correct code fails too, if an assumption is false.

@@ -305,8 +305,12 @@ impl History {
                 });
             }
             Call::Get { key, .. } => {
-                let missed_put = session.puts.difference(&delivered).next().copied();
-                let missed_get = session.gets.difference(&delivered).next().copied();
+                // A node may have lost what it once delivered, so the value is judged too.
+                let is_missed = |dot: &Dot| {
+                    !delivered.contains(dot) || is_older_than(*dot, (&key, got), &updates)
+                };
+                let missed_put = session.puts.iter().copied().find(is_missed);
+                let missed_get = session.gets.iter().copied().find(is_missed);
                 session
                     .gets
                     .extend(got.and_then(|value| put_of(&key, value)));
@@ -433,6 +437,15 @@ impl History {
         let mut sessions = self.sessions.values();
         sessions.any(|session| is(&session.operations))
     }
+}
+
+/// True if `dot` is a put of `key`, and a get of that key has `got` neither its value nor that of a
+/// put with a higher rank.
+fn is_older_than(dot: Dot, (key, got): (&str, Option<&String>), updates: &[(Dot, Update)]) -> bool {
+    let of_key = || updates.iter().filter(|(_, put)| put.key == key);
+    let returned = of_key().filter(|(_, put)| Some(&put.version.value) == got);
+    let rank = returned.map(|(_, put)| put.version.rank()).max();
+    of_key().any(|(other, put)| *other == dot && rank < Some(put.version.rank()))
 }
 
 pub(super) fn is_get(operation: &Operation<String, String>) -> bool {

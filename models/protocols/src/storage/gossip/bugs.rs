@@ -12,7 +12,7 @@ use super::history::{CLIENT_NOT_BACK, EFFECTS_WIN, NOT_BACK};
 use super::limits::{Arriving, only};
 use super::properties::{
     AT_ONCE, BOUNDED_VIEWS, CONVERGENCE, NO_RESURRECTION, NOTHING_LOST, REPAIRS, SAME_STATE,
-    repairs,
+    STAYS_RECEIVED, repairs,
 };
 use super::{
     blind_put, contacts, delete, edit, get, model, partial, partial_views, put, put_own_key,
@@ -104,6 +104,13 @@ fn of_versions(suite: &mut Suite) {
         .changes("boot")
         .before_boot(|disk| *disk = Durable::default())
         .breaks(NOT_BACK, nodes(2).crashes(1).client([put("A"), get()]));
+    table
+        .again("nothing-persisted")
+        .named(
+            "delete-not-persisted",
+            "a node forgets a delete in a crash, so the deleted value can return",
+        )
+        .breaks(STAYS_RECEIVED, nodes(2).crashes(1).client([delete()]));
 }
 
 fn of_spreading(suite: &mut Suite) {
@@ -302,7 +309,9 @@ pub(super) fn add_assumptions(suite: &mut Suite) {
     table
         .bug("lying-disk", lost)
         .breaks(NOT_BACK, reader().crashes(1))
-        .with(|model| model.disk(DiskModel::Lying).outside_specification(lost));
+        .with(|model| model.disk(DiskModel::Lying).outside_specification(lost))
+        // This property would end the run at the restart, before the client sees the harm.
+        .with(|model| model.except(STAYS_RECEIVED));
 }
 
 /// Makes the index fit a disk that a bug has changed.

@@ -26,6 +26,13 @@ pub(super) const NO_RESURRECTION: Property = Property {
     meaning: "A node never returns a value that a write which it has received supersedes or \
         deletes.",
 };
+pub(super) const STAYS_RECEIVED: Property = Property {
+    name: "received writes stay received",
+    meaning: "Once a node has received a write, its disk always has that write, has one that \
+        supersedes it, or counts it as seen.",
+    // The three properties above ask a node's disk which writes the node has received. This one
+    // makes them hold of all that it has ever received.
+};
 pub(super) const AT_ONCE: Property = Property {
     name: "answers at once",
     meaning: "A node answers each call at once, without waiting for another node.",
@@ -100,12 +107,16 @@ pub(super) fn model(bounds: &GossipBounds, machine: fn(NodeId, Group) -> Gossip)
         1
     };
     let timers = timers_to_recover(all.len(), first.is_partial);
+    let conflicts = first.conflicts;
     let model = bounds
-        .model(History::new(first.conflicts), node, calls)
+        .model(History::new(conflicts), node, calls)
         .state_view(state_view::draw)
         .refines(refinement())
         .always(SAME_STATE, same_writes_same_state)
         .always(NOTHING_LOST, nothing_is_lost)
+        .each_step(STAYS_RECEIVED, move |before, after| {
+            stays_received(conflicts, before.durable, after.durable)
+        })
         .always(observed(EFFECTS_WIN), |seen| {
             !seen.ghost.violations.of(EFFECTS_WIN)
         })
@@ -137,7 +148,7 @@ pub(super) fn model(bounds: &GossipBounds, machine: fn(NodeId, Group) -> Gossip)
     if bounds.requests().any(|request| *request == delete()) {
         model = model.sometimes(COLLECTED, has_collected);
     }
-    match first.conflicts {
+    match conflicts {
         // No random requests here: with siblings, a write does not name a tombstone that was
         // garbage-collected before it. The history knows of no collections, and would take that for
         // a violation of "effects win".
@@ -212,6 +223,18 @@ fn no_resurrection(state: &ClusterState<'_>) -> Result<(), Evidence> {
         }
     }
     Ok(())
+}
+
+fn stays_received(conflicts: Conflicts, before: &Durable, after: &Durable) -> bool {
+    let [old, new] =
+        [before, after].map(|disk| disk.cells.get(KEY).map_or(&[][..], Cell::versions));
+    after.seen.dominates(&before.seen)
+        && old.iter().all(|old| {
+            after.seen.covers(old.dot)
+                || new
+                    .iter()
+                    .any(|new| new.dot == old.dot || conflicts.is_superseded(old, new))
+        })
 }
 
 /// True if a node has seen all deletes, and stores nothing.

@@ -91,6 +91,13 @@ fn of_storage(suite: &mut Suite) {
         })
         .breaks(REFINES, twice());
     table
+        .again("arrival-wins")
+        .named(
+            "late-copy-wins",
+            "a late copy of an older entry replaces an acknowledged write",
+        )
+        .breaks(STAYS, twice());
+    table
         .bug(
             "no-tombstones",
             "a deletion removes the entry and leaves no tombstone",

@@ -17,9 +17,9 @@ pub(super) const NO_RESURRECTION: Property = Property {
 pub(super) struct History {
     /// The number of acknowledged writes.
     pub(super) writes: usize,
-    /// The latest version of each key that each replica stored.
-    pub(super) stored: Map<(NodeId, String), Stamp>,
-    /// The latest tombstone of each key that each replica stored.
+    /// The entry with the highest version that each replica has ever stored under each key.
+    pub(super) stored: Map<(NodeId, String), Entry>,
+    /// The highest version of a tombstone that each replica has ever stored under each key.
     deleted: Map<(NodeId, String), Stamp>,
     pub(super) violations: Violations,
 }
@@ -29,7 +29,8 @@ impl fmt::Debug for History {
         if self.stored.is_empty() {
             write!(f, "nothing was stored")?;
         }
-        for (place, ((node, key), version)) in self.stored.iter().enumerate() {
+        for (place, ((node, key), entry)) in self.stored.iter().enumerate() {
+            let version = entry.version;
             let separator = if place == 0 { "" } else { "; " };
             write!(f, "{separator}{node} has stored {key} of {version:?}")?;
         }
@@ -48,9 +49,13 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
 }
 
 impl History {
-    fn on_stored(&mut self, node: NodeId, key: &str, Entry { version, value }: &Entry) {
+    fn on_stored(&mut self, node: NodeId, key: &str, entry: &Entry) {
+        let Entry { version, value } = entry;
         let here = (node, key.to_owned());
-        self.stored.insert(here.clone(), *version);
+        // An older entry must not replace the record of a newer one, which is the evidence.
+        if self.stored.get(&here).map(|highest| highest.version) < Some(*version) {
+            self.stored.insert(here.clone(), entry.clone());
+        }
         if let (Some(value), Some(deleted)) = (value, self.deleted.get(&here)) {
             let is_newer = require!(
                 deleted <= version,
@@ -59,7 +64,7 @@ impl History {
             );
             self.violations.check(NO_RESURRECTION, is_newer);
         }
-        if value.is_none() {
+        if value.is_none() && self.deleted.get(&here) < Some(version) {
             self.deleted.insert(here, *version);
         }
     }

@@ -2,7 +2,8 @@
 
 use quorate_checker::model::Draw;
 use quorate_protocols::storage::merkle_sync::client::Request;
-use quorate_protocols::storage::merkle_sync::{Call, Timeouts};
+use quorate_protocols::storage::merkle_sync::{Call, Entry, Timeouts};
+use quorate_protocols::values::merkle::Hasher;
 use quorate_protocols::values::merkle::keyed::{Place, Shape};
 
 use super::abstraction::refinement;
@@ -20,7 +21,8 @@ pub(super) const STAYS: Property = Property {
 };
 pub(super) const ONE_MAP: Property = Property {
     name: "one digest, one map",
-    meaning: "Replicas whose Merkle trees have roots with the same digest are equal.",
+    meaning: "Replicas whose Merkle trees have roots with the same digest, at the same time or \
+              not, have the same entries.",
 };
 pub(super) const UNDER_PARTITIONS: Property = Property {
     name: "converges while a partition lasts",
@@ -60,7 +62,7 @@ pub(super) fn model(bounds: &Bounds<Replica, Request>) -> Model {
             !seen.ghost.violations.of(NO_RESURRECTION)
         })
         .always(STAYS, stored_entries_stay)
-        .always(of_nodes(ONE_MAP), move |nodes| one_map(&first, nodes))
+        .always_between(ONE_MAP, move |node| digested(&first, node), one_map)
         .recovers_with(
             CONVERGED,
             ROUNDS,
@@ -97,36 +99,38 @@ fn are_equal(state: &ClusterState<'_>, replicas: NodeSet) -> bool {
 }
 
 fn stored_entries_stay(state: &ClusterState<'_>) -> Result<(), Evidence> {
-    for ((node, key), version) in &state.ghost.stored {
+    for ((node, key), stored) in &state.ghost.stored {
         let durable = state.node(*node).and_then(|node| node.durable());
         let entry = durable.and_then(|durable| durable.entries.get(key));
         require!(
-            entry.is_some_and(|entry| entry.version >= *version),
-            "{node} has stored version {version:?} of the key {key:?}, but its disk has {}.",
+            entry.is_some_and(|entry| entry == stored || entry.version > stored.version),
+            "{node} has stored version {:?} of the key {key:?}, but its disk has {}.",
+            stored.version,
             entry.map_or("no entry for that key".to_owned(), |old| format!("{old:?}"))
         )?;
     }
     Ok(())
 }
 
-fn one_map(replica: &Replica, nodes: &[&NodeState<Variant<Replica>>]) -> Result<(), Evidence> {
-    let running = (0..).map(NodeId).zip(nodes).filter_map(|(id, node)| {
-        let State { durable, volatile } = node.up()?;
-        let digest = volatile
-            .tree
-            .digest(&replica.hasher, replica.shape, Place::ROOT);
-        Some((id, digest, &durable.entries))
-    });
-    let running: Vec<_> = running.collect();
-    for (at, (one, digest, ours)) in running.iter().enumerate() {
-        for (other, its_digest, theirs) in &running[at + 1..] {
-            require!(
-                digest != its_digest || ours == theirs,
-                "{one} has {ours:?} and {other} has {theirs:?}, but both have the digest {digest}."
-            )?;
-        }
-    }
-    Ok(())
+/// The digest of a replica's root, and the entries that it stands for.
+type Digested = (<SymbolicHash as Hasher>::Digest, Map<String, Entry>);
+
+fn digested(replica: &Replica, node: &NodeState<Variant<Replica>>) -> Option<Digested> {
+    let State { durable, volatile } = node.up()?;
+    let digest = volatile
+        .tree
+        .digest(&replica.hasher, replica.shape, Place::ROOT);
+    Some((digest, durable.entries.clone()))
+}
+
+fn one_map(
+    (one, (digest, ours)): (NodeId, &Digested),
+    (other, (its_digest, theirs)): (NodeId, &Digested),
+) -> Result<(), Evidence> {
+    require!(
+        digest != its_digest || ours == theirs,
+        "{one} has {ours:?} and {other} has {theirs:?}, but both have the digest {digest}."
+    )
 }
 
 /// Adds liveness under each partition that never ends. Clients call only the first replica.
