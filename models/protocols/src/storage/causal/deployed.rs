@@ -2,17 +2,19 @@
 //! tokens (vector clocks), and the properties of the broadcast and those of sessions are checked
 //! together.
 
+use quorate_checker::check::Table;
 use quorate_checker::prefix::{N0, N1, client_calls, deliver, pattern};
+use quorate_checker::state::Client;
 use quorate_protocols::storage::causal::client::Request;
 use quorate_protocols::storage::causal::{Call, Causal, Message, Timer};
 
-use super::history::{MONOTONIC_WRITES, READ_YOUR_WRITES};
+use super::history::{History, MONOTONIC_WRITES, READ_YOUR_WRITES};
 use super::properties::{
     self, FREED, HELD_BACK, Tokens, WAITS, everything_is_everywhere, with_broadcast_properties,
     with_conflicts, with_crashed_origin, with_lasting_partitions, with_premise,
     with_session_properties,
 };
-use super::{Model, get, obsolete, put, symmetric, without_resending};
+use super::{Member, Model, get, obsolete, put, symmetric, without_resending};
 use crate::common::bugs::sent_only_by_timers;
 use crate::common::prelude::*;
 use crate::common::probes::PROMPT;
@@ -24,9 +26,25 @@ fn model(bounds: &Bounds<Causal, Request>) -> Model {
         .fires_only_in_fair_suffix("inquiries about members that lag", |timer| {
             *timer == Timer::Inquire
         })
-        .recovers_with(PROMPT, 0, everything_is_everywhere, |suffix| {
+        .recovers_with(PROMPT, 0, has_served, |suffix| {
             suffix.when(everything_is_everywhere).without_messages()
         })
+}
+
+/// True if the clients have begun, and all nodes have all their updates.
+fn has_served(state: &Snapshot<'_, Member, History>) -> bool {
+    let has_begun = |client: &Client| *client != Client::IDLE;
+    state.clients.iter().any(has_begun) && everything_is_everywhere(state)
+}
+
+/// Adds the model that begins at boot, and in which every timer fires.
+pub(super) fn add_from_boot(suite: &mut Suite) {
+    let series = nodes(3).client([put("x", "A"), put("y", "B")]);
+    table(suite)
+        .holds("deployed-crash", series.crashes(1))
+        .with(with_premise(MONOTONIC_WRITES))
+        .with(|model| with_crashed_origin(symmetric(model.fires_all_timers())))
+        .by_subsumption();
 }
 
 pub(super) fn add(suite: &mut Suite) {
@@ -34,10 +52,13 @@ pub(super) fn add(suite: &mut Suite) {
     bugs(suite);
 }
 
+fn table(suite: &mut Suite) -> Table<'_, Causal, Request, (), Model> {
+    let table = suite.table(|bounds| obsolete::dropped(model(bounds)));
+    table.about("deployed settings")
+}
+
 fn models(suite: &mut Suite) {
-    let mut table = suite
-        .table(|bounds| obsolete::dropped(model(bounds)))
-        .about("deployed settings");
+    let mut table = table(suite);
     let writer = || nodes(3).client([put("x", "A")]);
     table
         .holds("deployed-partition", writer().client([put("y", "B")]))
@@ -64,11 +85,6 @@ fn models(suite: &mut Suite) {
         // These need a second client request.
         .with(|model| model.except(HELD_BACK).except(WAITS))
         .by_subsumption();
-    let series = nodes(3).client([put("x", "A"), put("y", "B")]);
-    table
-        .holds("deployed-crash", series.crashes(1))
-        .with(with_premise(MONOTONIC_WRITES))
-        .with(|model| with_crashed_origin(symmetric(model)));
     let reader = nodes(2).crashes(1).client([put("x", "A"), get("x")]);
     table
         .holds("deployed-conflicts", reader.client([put("x", "B")]))

@@ -1,8 +1,9 @@
 //! Models, properties and seeded bugs of [`quorate_protocols::storage::causal`].
 //!
-//! There are two kinds of models. In the first, clients only put, and the broadcast among the nodes
-//! is checked. In the second, clients carry their tokens from node to node, and the guarantees of
-//! their sessions are checked.
+//! In some models, clients only put, and the broadcast among the nodes is checked. In others,
+//! clients carry their tokens from node to node, and the guarantees of their sessions are checked.
+//! The models with the deployed settings check both. The first model is one of those: it begins at
+//! boot, and every timer fires in it.
 //!
 //! A put creates an *update*, whose *stamp* is a vector clock. A node holds an update back until it
 //! has delivered the update's causes, and keeps it in a log until all members have it. A client's
@@ -40,6 +41,7 @@ type Model = ClusterModel<Member, History>;
 pub fn protocol() -> Suite {
     let summary = "the causal store: no node applies a write before its causes, or blocks another";
     let mut suite = Suite::named("causal", summary).source("src/protocols/src/storage/causal.rs");
+    deployed::add_from_boot(&mut suite);
     broadcast_models(&mut suite);
     session_models(&mut suite);
     bugs::add(&mut suite);
@@ -91,7 +93,8 @@ fn broadcast_models(suite: &mut Suite) {
             at_n0.client_at(NodeId(1), [put("y", "B")]),
         )
         .about("the puts are made at n0 and n1, and each may depend on the other")
-        .with(with_answers);
+        .with(with_answers)
+        .for_playground();
     table
         .holds("answers", writers().client([put("z", "C")]))
         .with(|model| symmetric(with_answers(model)))

@@ -2,7 +2,8 @@
 //!
 //! Sizes are scaled down to keep the models small. The number of members is such a size: a model
 //! with partial views has few members, but takes the settings of a cluster of [`LARGE`] members.
-//! Each model also holds some timers back until faults end, and its verdict names them.
+//! Every timer fires in `from-boot`. The other models hold some timers back until faults end, and
+//! their verdicts name them.
 //!
 //! A *fair suffix* is the fair run without further faults that the checker starts from each
 //! reachable state, to check liveness. An *exchange* is one round of anti-entropy between two
@@ -22,7 +23,7 @@ use quorate_protocols::values::group::Group;
 use super::limits::{Arriving, Limits, only};
 use super::properties::{
     self, COEXIST, COLLECTED, CONVERGENCE, FREED, SPREADS, call, with_bounded_views,
-    with_crashed_origin, with_lasting_partitions,
+    with_crashed_origin, with_lasting_partitions, with_missed_push,
 };
 use super::{
     GossipBounds, Model, blind_put, delete, get, late_exchanges, put, put_own_key, reduced,
@@ -121,6 +122,16 @@ fn without_siblings(model: Model) -> Model {
 /// views.
 fn under_partitions(model: Model) -> Model {
     with_lasting_partitions(model, Duration::from_secs(3), Duration::from_secs(10))
+}
+
+/// Adds the model that begins at boot, and in which pushes, exchanges, repairs, sweeps and polls
+/// all race.
+pub(super) fn add_from_boot(suite: &mut Suite) {
+    table(suite)
+        .holds("from-boot", two().client_at(N0, [put("A"), delete()]))
+        .about("every timer fires")
+        .with(|model| with_missed_push(without_siblings(model.fires_all_timers())))
+        .by_subsumption();
 }
 
 pub(super) fn add(suite: &mut Suite) {

@@ -7,6 +7,9 @@
 //!
 //! A *fair suffix* is the fair run without further faults that the checker starts from each
 //! reachable state, to check liveness.
+//!
+//! The first model begins at boot, and every timer of its two members fires. The others reach
+//! further by turning a mechanism off, or by leaving some timers to the fair suffix.
 
 use quorate_checker::refinement::REFINES;
 use quorate_protocols::storage::gossip::client::Request;
@@ -44,6 +47,7 @@ type GossipBounds = Bounds<Gossip, Request, Limits>;
 pub fn protocol() -> Suite {
     let summary = "gossip: every node answers at once, and all converge";
     let mut suite = Suite::named("gossip", summary).source("src/protocols/src/storage/gossip.rs");
+    deployed::add_from_boot(&mut suite);
     exchange_models(&mut suite);
     tree_models(&mut suite);
     bugs::add(&mut suite);
@@ -181,7 +185,8 @@ fn exchange_models(suite: &mut Suite) {
         .holds("three-partition", isolated)
         .about("calls at n0, which the partition isolates")
         .with(contacts(1))
-        .with(with_divergence);
+        .with(with_divergence)
+        .for_playground();
     table.holds("two-writers", writer(2).client([put("B")]));
     table
         .holds("three-writers", writer(3).client([put("B")]))

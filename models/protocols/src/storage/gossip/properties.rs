@@ -373,6 +373,18 @@ pub(super) fn with_crashed_origin(model: Model) -> Model {
     )
 }
 
+/// Requires that a node notices a gap in the pushes, and asks for the missing write. The model's
+/// nodes must retry at least once, and each answer must fit one batch.
+pub(super) fn with_missed_push(model: Model) -> Model {
+    model.sometimes("a node fetches a write whose push it has missed", |state| {
+        let mut nodes = state.running();
+        nodes.any(|(_, node)| {
+            let mut repairs = node.volatile.repairs.values();
+            repairs.any(|repair| repair.retries > 0)
+        })
+    })
+}
+
 /// Requires that the model's partition keeps a write from a node.
 pub(super) fn with_divergence(model: Model) -> Model {
     sometimes_partitioned(

@@ -1,7 +1,8 @@
 //! Models, properties and seeded bugs of [`quorate_protocols::storage::merkle_sync`].
 //!
 //! A *comparison* is one round of anti-entropy, in which two replicas compare their Merkle trees.
-//! The replicas stand in a line, and each begins comparisons with the next one.
+//! The replicas stand in a line, and each begins comparisons with the next one. Every model begins
+//! at boot, and lets every timer fire.
 
 use quorate_protocols::storage::merkle_sync::Sync;
 use quorate_protocols::storage::merkle_sync::client::Request;
@@ -56,6 +57,13 @@ fn cuts_of_the_line() -> Vec<Partition> {
 
 fn models(suite: &mut Suite) {
     let mut table = suite.table(model);
+    let branching = nodes(3).client([put("a", "x"), put("b", "y")]);
+    table
+        .holds("three-keys", branching.crashes(1))
+        .about("in a line")
+        .with(crashing_with_an_entry)
+        .by_subsumption();
+
     let two_keys = || nodes(2).client([put("a", "x"), put("b", "x")]);
     let three_keys = || two_keys().client([put("c", "y")]);
     let deleter = nodes(2).client([put("a", "x"), delete("a")]);
@@ -78,7 +86,8 @@ fn models(suite: &mut Suite) {
         )
         .about("in a line")
         .with(diverging)
-        .by_subsumption();
+        .by_subsumption()
+        .for_playground();
     table
         .holds("three-crash", writers().crashes(1))
         .about("in a line")
@@ -88,12 +97,5 @@ fn models(suite: &mut Suite) {
         .holds("ring", ring())
         .about("in a ring, with calls at n0; then any partition lasts")
         .with(with_lasting_partitions)
-        .by_subsumption();
-    table
-        .holds(
-            "three-keys",
-            nodes(3).client([put("a", "x"), put("b", "y")]),
-        )
-        .about("in a line")
         .by_subsumption();
 }

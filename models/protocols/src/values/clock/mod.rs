@@ -89,10 +89,13 @@ fn writes(count: u64) -> impl Fn(&mut Replica) {
 
 fn models(suite: &mut Suite) {
     let mut table = suite.table(properties::lamport).about("Lamport clocks");
-    table.holds("lamport", nodes(3).set(events(3))).deep();
     table
         .holds("lamport-crash", nodes(3).set(events(2)).crashes(2))
         .with(crashing_between_events);
+    table
+        .holds("lamport", nodes(3).set(events(3)))
+        .for_playground()
+        .deep();
 
     let mut table = suite.table(properties::vector).about("vector clocks");
     table.holds("vector", nodes(3).set(events(3))).deep();

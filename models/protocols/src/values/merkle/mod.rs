@@ -124,15 +124,15 @@ fn models(suite: &mut Suite) {
         .table(properties::honest)
         .about("clients follow a log that only appends");
     let three = |count| nodes(count).set(appending(&["a", "b", "c"]));
+    table
+        .holds("follow-crash", three(3).crashes(2))
+        .with(crashing_while_waiting);
     table.holds("follow", nodes(3).set(appending(&["a", "b", "c", "d"])));
     table
         .holds("follow-partition", nodes(3).set(appending(&["a", "b"])))
         .about("a partition lasts")
         .with(under_partitions);
     table.holds("follow-three", three(4));
-    table
-        .holds("follow-crash", three(3).crashes(2))
-        .with(crashing_while_waiting);
 
     let mut table = suite
         .table(properties::accused)
