@@ -35,7 +35,7 @@ fact rejected(node, epoch, serial)
 fact returned(node, epoch, serial, call, index)             # the same two, as a client is told them
 fact returned_rejected(node, epoch, serial, call)
 
-ghost relation called(node, epoch, serial, call, item)      # the serial that a call was given
+ghost relation called(node, epoch, serial, call, item)      # the serial of a client's call
 ghost relation has_outcome(node, epoch, serial)             # the server has appended or rejected it
 # No item is appended twice, and no index is given to two items.
 safety [once] placed(B, E, S, I) & placed(B, E, S, J) -> I = J
@@ -97,6 +97,6 @@ action restart(n: node, e: epoch) {
 }
 
 # The ghosts record the past for the safety properties. No action depends on them.
-before enqueue { called(n, epoch(n), s, c, x) := true }
+before enqueue { if client_appends(c, x) { called(n, epoch(n), s, c, x) := true } }
 before append { has_outcome(b, known(n, b), s) := true }
 before reject { has_outcome(b, known(n, b), s) := true }

@@ -56,9 +56,9 @@ fact put_everywhere(node, request)
 
 init { emit holds(K, 0, nothing) where true }
 
-# A value is no older than its reply says. `stale(n, k, v, a)` means that n has ticked more than `a`
-# times since the store replaced the version `v`. A reply that is marked as current is at least as
-# new as what the store had when the get began, which is `owed`.
+# A reply with an age is no older than it says. `stale(n, k, v, a)` means that n has ticked more
+# than `a` times since the store replaced the version `v`. A reply that is marked as current has no
+# age. It is at least as new as what the store had when the get began, which is `owed`.
 ghost relation stale(node, key, version, age)
 ghost function owed(node, call): version
 ghost relation older_than_its_age
@@ -78,10 +78,13 @@ definition is_behind_a_put(k: key, v: version) =
 safety [never_back] !went_back
 safety [invalidation_is_complete] !missed_a_put
 
-# A get returns the one value of its version. A put makes at most one version, which has its value,
-# and succeeds only if it has made one.
+# A get returns the one value of its version, which a client has put, unless that version is 0.
+ghost relation requested(key, value)
 safety [right_value] (got_current(N, C, K, V, X) | got_cached(N, C, K, V, X, A)) & holds(K, V, Y)
     -> X = Y
+safety [nothing_invented] got_current(N, C, K, V, X) | got_cached(N, C, K, V, X, A)
+    -> V = 0 & X = nothing | requested(K, X)
+# A put makes at most one version, which has its value, and succeeds only if it has made one.
 safety [put_once] stored(N, R, K, V) & stored(N, R, L, W) -> K = L & V = W
 safety [put_has_its_value] stored(N, R, K, V) & write(N, R, L, X) -> K = L & holds(K, V, X)
 ghost relation was_stored(node, request)
@@ -188,6 +191,7 @@ action skip(n: node, r: request) { require latest(n) < r;  latest(n) := r }
 
 # The ghosts record the past for the safety properties. No action depends on them.
 before get { owed(n, c) := version(store, k) }
+before put { if client_puts(c, k, x) { requested(k, x) := true } }
 before execute { was_stored(m, r) := true }
 before tick { stale(n, k, V, A) := V < version(store, k) & forall B. B < A -> stale(n, k, V, B) }
 before receive {

@@ -49,6 +49,6 @@ before take { had(n, k, t) := true }
 safety [never_back] had(N, K, T) -> T <= latest(N, K)
 # Sites whose entries have the same timestamp have the same value, so comparing timestamps suffices.
 safety [one_value] latest(N, K) = latest(M, K) & stores(N, K, X) -> stores(M, K, X)
-# A reply has a value that a client has written, or nil if the site has never heard of the key.
+# A reply has a value that a client has written with that timestamp, or nil with the timestamp 0.
 safety [replies_are_entries] replied(N, K, T, X) -> entry(K, T, X) | T = 0 & X = nil
 safety [nothing_invented] entry(K, T, X) -> client_writes(K, X)

@@ -126,6 +126,8 @@ before omit_value { misread := misread | exists W. is_due(n, W) & value(W) = x }
 #
 # Once a node has stored a write, it never again holds what that write overwrites or deletes.
 safety [no_resurrection] stored(N, V) & overwrites(V, W) -> !holds(N, W)
+# No node makes up a put or a delete.
+safety [nothing_invented] written(W) -> requested(W)
 # A node misses no write that its digest covers, and keeps each value, until that is overwritten.
 safety [nothing_missed] written(W) & covers(N, W) & !overwritten(W) -> stored(N, W)
 safety [values_stay] is_due(N, W) -> holds(N, W)
@@ -133,13 +135,15 @@ safety [values_stay] is_due(N, W) -> holds(N, W)
 # overwritten or deleted.
 safety [gets_are_true] !misread
 
-# A write that arrives after one that overwrites it is not stored, and changes nothing. So a node
-# counts as having received each write that it has stored, and all that those overwrite.
+# A node has received each write that it has stored, all that those overwrite, and each write that
+# it has counted in its digest on arrival, whatever it did with that write. One that it drops
+# without counting it is as good as lost.
 ghost relation received(node, write)
 ghost relation last(node, write)              # the write that the node has stored last
 definition is_settled_by(v, w: write) = v = w | overwrites(w, v)
 before write { received(n, V) := received(n, V) | is_settled_by(V, w);  last(n, V) := V = w }
 before store { received(n, V) := received(n, V) | is_settled_by(V, w);  last(n, V) := V = w }
+before count { received(n, w) := true }
 #
 # If the last writer wins, a node holds at most one version, and two nodes that have received the
 # same writes, in any order, hold the same value. It is enough that each has received the write that

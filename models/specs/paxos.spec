@@ -18,7 +18,7 @@ local relation preparing(node, number)      # proposer: it has not yet proposed 
 local function promised(node): number       # acceptor: it accepts nothing below this
 local function accepted(node): number       # acceptor: its latest accepted proposal, or 0
 
-fact wanted(value)                          # a client has asked for this value
+fact wanted(value)                          # some node wants this value, as for a client
 fact promise(node, number, number..)        # promises a number; it had accepted none above the next
 fact proposal(number, value)                # a proposer asks the acceptors to accept this value
 fact vote(node, number)                     # the acceptor has accepted the proposal of this number

@@ -33,7 +33,7 @@ local relation collecting(node, stamp)
 
 fact writes(operation, level)
 fact reads(operation, level)
-fact holds(stamp, value)                      # a client has written this version
+fact holds(stamp, value)                      # some node has made this version
 fact chosen(operation, stamp)                 # the version that an operation writes, or has found
 fact stored(node, operation)
 fact query(operation)
@@ -126,13 +126,16 @@ action tick(n: node, v: stamp) { require clock(n) < v;  clock(n) := v }
 
 # Ghosts record the past, and no action reads them.
 ghost relation precedes(stamp, level, operation)  # the write had returned when the read began
+ghost relation requested(stamp, value)            # a client's write has got this stamp
+before begin_write { if client_writes(o, l, x) { requested(v, x) := true } }
 before begin_read { precedes(V, K, o) := acknowledged(V, K) }
-definition is_deleted(v: stamp) = exists T. v <= T & holds(T, nothing)
+definition is_deleted(v: stamp) = exists T. v <= T & requested(T, nothing)
 #
 # If R + W > N, a read returns a stamp at least as high as that of each write that was acknowledged
-# before the read began. It finds no version only if a delete has a stamp at least as high.
+# before the read began. It finds no version only if a client's delete has a stamp at least as high.
 safety [reads_are_fresh] precedes(V, K, O) & returned(O, L, U, X) & overlap(K, L)
     -> V <= U | U = 0 & is_deleted(V)
-# At any level, a read returns the value that was written with that stamp, and there is only one.
-safety [reads_are_written] returned(O, L, V, X) -> holds(V, X)
+# At any level, a read returns no version, or one that a client has written. A stamp has one value.
+safety [reads_are_written] returned(O, L, V, X)
+    -> holds(V, X) & (V = 0 & X = nothing | requested(V, X))
 safety [one_value] holds(V, X) & holds(V, Y) -> X = Y

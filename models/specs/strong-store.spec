@@ -18,6 +18,7 @@ quorum majority
 immutable function term_of(stamp): term
 immutable constant absent: value
 immutable relation does(command, value, value, reply)     # turns the first value into the second
+immutable relation client_calls(command)      # the calls that clients make
 axiom [majorities_meet] any majority meets any majority
 axiom [terms_order_stamps] term_of(0) = 0 & (A <= S -> term_of(A) <= term_of(S))
 
@@ -52,6 +53,7 @@ safety [one_value] version(S, X) & version(S, Z) -> X = Z
 safety [one_chain] made(S, A) -> A < S & (chosen(B) -> B <= A | S <= B)
 safety [writes_follow] wrote(C, Y, S) & version(S, Z)
     -> exists A, X. made(S, A) & version(A, X) & does(C, X, Z, Y)
+safety [nothing_invented] wrote(C, Y, S) -> client_calls(C)
 safety [copies_follow] made(S, A) & version(S, Z) -> version(A, Z) | exists C, Y. wrote(C, Y, S)
 safety [writes_are_timely] wrote(C, Y, S) & chosen(S) -> timely(C, S)
 safety [replies_are_current] told(C, Y) -> exists S. chosen(S) & timely(C, S)
@@ -98,7 +100,7 @@ action abandon(n: node, r: round, c: command) {
     open(n, r, c) := false;  emit spared(n, r, c)
 }
 action begin(n: node, r: round, c: command) {
-    require last(n) < r
+    require last(n) < r & client_calls(c)
     last(n) := r;  open(n, r, c) := true;  emit asks(n, r, term(n))
 }
 action skip(n: node, r: round) { require last(n) < r;  last(n) := r }

@@ -41,7 +41,7 @@ ghost relation told_old_news
 safety [reports_are_current] !told_old_news
 
 # So whoever has held a member dead believes it alive again only in a later incarnation. That member
-# has begun the incarnation itself, and nobody else can say that it has left.
+# has begun the incarnation itself, and is believed to have left only if it has said so.
 safety [no_revival] believed(N, M, I, dead) & status(N, M) < dead -> I < incarnation(N, M)
 safety [own_incarnations] began(M, incarnation(N, M))
 safety [left_is_true] status(N, M) = left -> departed(M, incarnation(N, M))

@@ -24,7 +24,7 @@ macro_rules! embed {
 /// Batched appends, with the proof that no item is appended twice, or out of its batcher's order.
 pub static BATCH: Specification = embed!("batch");
 
-/// Caches in front of a store, with the proof that no value is older than its reply says.
+/// Caches in front of a store, with the proof that no reply understates the age of its value.
 pub static CACHE: Specification = embed!("cache");
 
 /// The causal delivery of updates, and the choice among them.

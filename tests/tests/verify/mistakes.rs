@@ -1,6 +1,7 @@
 //! Each specification is VIOLATION with the classic mistake of its protocol.
 //!
-//! A property that survives this mistake is not the one that the protocol is for.
+//! A property that survives this mistake is not the one that the protocol is for. Some
+//! specifications also have a node that makes up data, or counts an input that it has not kept.
 
 use libtest_mimic::{Failed, Trial};
 use quorate_models::specifications;
@@ -56,6 +57,20 @@ const MISTAKES: &[Mistake] = &[
         specification: "quorums",
         right: "enough(l) M. answer(M, o, v, u)",
         wrong: "exists M. answer(M, o, v, u)",
+        run: "",
+    },
+    // A coordinator makes up a delete.
+    Mistake {
+        specification: "quorums",
+        right: "& client_writes(o, l, x)",
+        wrong: "& (client_writes(o, l, x) | x = nothing)",
+        run: "",
+    },
+    // A replica confirms a write that it has not stored.
+    Mistake {
+        specification: "quorums",
+        right: "chosen(o, v) & v <= cell(n)",
+        wrong: "chosen(o, v)",
         run: "",
     },
     // A replica accepts a ballot below the one that it has promised.
@@ -134,6 +149,13 @@ const MISTAKES: &[Mistake] = &[
         wrong: "",
         run: "",
     },
+    // A node runs a command that no client has called.
+    Mistake {
+        specification: "strong-store",
+        right: " & client_calls(c)",
+        wrong: "",
+        run: "",
+    },
     // A message does not advance the clock of its receiver.
     Mistake {
         specification: "lamport",
@@ -182,6 +204,20 @@ const MISTAKES: &[Mistake] = &[
         right: "O < origin(w) & past",
         wrong: "O != origin(w) & past",
         run: "write, write",
+    },
+    // A node that holds a write ignores all others, but counts them as received.
+    Mistake {
+        specification: "gossip",
+        right: "(holds(n, w) | hides(n, w))",
+        wrong: "(exists V. holds(n, V))",
+        run: "",
+    },
+    // A node makes up a delete.
+    Mistake {
+        specification: "gossip",
+        right: "require requested(w)",
+        wrong: "require (requested(w) | tombstone(w))",
+        run: "",
     },
     // A proof says on which side each digest goes.
     Mistake {
@@ -239,6 +275,13 @@ const MISTAKES: &[Mistake] = &[
         wrong: "require epoch(n) <= e",
         run: "",
     },
+    // A batcher queues another item than that of the call.
+    Mistake {
+        specification: "batch",
+        right: "client_appends(c, x) & ",
+        wrong: "",
+        run: "",
+    },
     // A stale set: a cache still accepts the answer to a fetch from before an invalidation.
     Mistake {
         specification: "cache",
@@ -252,6 +295,13 @@ const MISTAKES: &[Mistake] = &[
         right: "age(n, k) := waited(n, k)",
         wrong: "age(n, k) := 0",
         run: "ask, serve, put, execute, tick, receive, get, return_cached",
+    },
+    // A cache makes up a put.
+    Mistake {
+        specification: "cache",
+        right: "require client_puts(c, k, x) & ",
+        wrong: "require ",
+        run: "",
     },
     // A late "alive" overrides a suspicion or a death.
     Mistake {

@@ -40,6 +40,9 @@ pub(super) struct OneKey {
     /// True if the step's input is for this key. Then so are the answers that the step receives and
     /// sends, which name no key.
     is_addressed: bool,
+    /// The client request for this key that caused the step. The specification is told of no other,
+    /// so a round can begin only in the step of its request.
+    called: Option<CallId>,
     /// The client request that the step may execute.
     call: Option<Numbered<Call>>,
     /// The newest record of the key that the node has had or been told: the one for that client
@@ -64,6 +67,7 @@ impl OneKey {
             me: step.node,
             members: step.machine.members,
             is_addressed,
+            called: step.call.map(|call| call.0).filter(|_| is_addressed),
             call: step.call.cloned().or(answered).filter(|_| is_addressed),
             newest,
         }
@@ -117,8 +121,8 @@ impl Abstraction for OneKey {
     type Machine = Replica;
 
     /// Taken on trust: the abstraction of a step knows only the one command that the step may
-    /// execute.
-    const TRUSTED: &'static [Trusted] = &[Trusted::Name("does")];
+    /// execute, and only that step's client request.
+    const TRUSTED: &'static [Trusted] = &[Trusted::Name("does"), Trusted::Name("client_calls")];
 
     fn instance(&self) -> Value {
         hashed(&self.key)
@@ -208,10 +212,11 @@ impl Abstraction for OneKey {
     }
 
     fn relation(&self, name: &str, arguments: &[Value]) -> Option<bool> {
-        (name == "does").then(|| {
-            self.execution()
-                .is_some_and(|execution| execution == arguments)
-        })
+        match name {
+            "does" => Some(self.execution().is_some_and(|known| known == arguments)),
+            "client_calls" => Some(self.called.is_some_and(|id| arguments == [id.into()])),
+            _ => None,
+        }
     }
 
     fn function(&self, name: &str, arguments: &[Value]) -> Option<Value> {
