@@ -218,9 +218,14 @@ pub(super) const ROWS: &[Row] = &[
         protocol: "gossip",
         proved: &[Theorem {
             words: "a deleted value never returns to a node that has stored the delete; with \
-                    last-writer-wins, nodes that have the same writes agree",
+                    last-writer-wins, nodes that have stored the same writes agree, and no node \
+                    counts the newest write as received without storing it",
             specification: "gossip",
-            safety: &["no_resurrection", "same_writes_same_value"],
+            safety: &[
+                "no_resurrection",
+                "same_writes_same_value",
+                "nothing_missed",
+            ],
             properties: &["no resurrection", "same writes, same state"],
         }],
         checked: Checked {
@@ -555,10 +560,14 @@ pub(super) const ROWS: &[Row] = &[
         title: "A read-through cache",
         protocol: "cache",
         proved: &[Theorem {
-            words: "each reply gives the age of its value in timer ticks, and never understates it",
+            words: "a reply marked as current misses no write from before its request; any other \
+                    gives the age of its value in timer ticks, and never understates it",
             specification: "cache",
-            safety: &["age_is_true"],
-            properties: &["reported age is an upper bound"],
+            safety: &["current_is_true", "age_is_true"],
+            properties: &[
+                "current reads are not stale",
+                "reported age is an upper bound",
+            ],
         }],
         checked: Checked {
             words: "cached values are freed once requests stop",
