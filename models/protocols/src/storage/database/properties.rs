@@ -16,6 +16,12 @@ pub(super) const ONE_VERSION: Property = Property {
     name: "a write is one version",
     meaning: "A write has one stamp, on every disk and in every message.",
 };
+pub(super) const SAME_STAMP: Property = Property {
+    name: "a write keeps its stamp",
+    meaning: "No replica stores a write with another stamp than any replica has stored it with \
+        before.",
+    // With a new stamp, a write that has been overwritten everywhere could come back.
+};
 pub(super) const PLACEMENT: Property = Property {
     name: "only replicas have a key",
     meaning: "No node stores a key of which it is not a replica.",
@@ -71,8 +77,8 @@ pub(super) const ONCE: Property = Property {
 };
 pub(super) const ONE_MOMENT: Property = Property {
     name: "a command takes effect at one moment",
-    meaning: "The completion records (stored replies) of all replicas agree on when a command \
-        took effect.",
+    meaning: "The completion records (stored replies) that replicas have ever had agree on when a \
+        command took effect.",
 };
 pub(super) const NEW: Property = Property {
     name: "fresh request ids do not expire",

@@ -5,7 +5,7 @@ use quorate_protocols::storage::database::{Call, Cell, Durable, Level, Message, 
 use quorate_protocols::values::clock::Vector;
 
 use super::cluster::{self, DatabaseBounds, Limits, NEW_CALL, is_served, replicas_of};
-use super::properties::{MONOTONIC, ONE_VERSION, PLACEMENT, VISIBLE};
+use super::properties::{MONOTONIC, ONE_VERSION, PLACEMENT, SAME_STAMP, VISIBLE};
 use super::{History, KEY, Model, Nodes, View};
 use crate::common::prelude::*;
 use crate::common::properties::{CALLS_RETURN, REGULAR, RETURN_ONCE, SERVES_WHILE_PARTITION};
@@ -95,7 +95,7 @@ pub(super) fn model(bounds: &DatabaseBounds<Op>) -> Model {
     let replicas = replicas_of(bounds);
     // Each client request in progress needs its own retry timer, once.
     let retries = u32::try_from(bounds.scripts.len()).expect("few clients");
-    clients(bounds)
+    with_one_stamp(clients(bounds))
         .random_calls(move |draw| any_call(draw, read, write))
         .always(observed(REGULAR), |seen| !seen.ghost.violations.of(REGULAR))
         .always(observed(MONOTONIC), |seen| {
@@ -105,7 +105,6 @@ pub(super) fn model(bounds: &DatabaseBounds<Op>) -> Model {
             !seen.ghost.violations.of(RETURN_ONCE)
         })
         .always(VISIBLE, move |state| visible(state, replicas, read))
-        .always_one_value(ONE_VERSION, stamps_kept, stamps_sent)
         .always(of_nodes(PLACEMENT), move |nodes| {
             placed(nodes, |node, _| replicas.contains(node))
         })
@@ -156,6 +155,28 @@ pub(super) fn placed(
     Ok(())
 }
 
+/// Requires that each write has one stamp: wherever it is now, and on the disks of the whole run.
+pub(super) fn with_one_stamp(model: Model) -> Model {
+    model
+        .always_one_value(ONE_VERSION, stamps_kept, stamps_sent)
+        .always_between(
+            SAME_STAMP,
+            |node| Some(stamps_kept(node.durable()?)).filter(|kept| !kept.is_empty()),
+            |(a, earlier), (b, later)| {
+                for (value, first) in earlier {
+                    for (_, second) in later.iter().filter(|(other, _)| other == value) {
+                        require!(
+                            first == second,
+                            "{a} has stored {value:?} with the stamp {first:?}, and {b} stores it \
+                             with {second:?}."
+                        )?;
+                    }
+                }
+                Ok::<(), Evidence>(())
+            },
+        )
+}
+
 fn stamped<'a>(cells: impl IntoIterator<Item = &'a Cell>) -> Vec<(String, Stamp)> {
     let versions = cells.into_iter().filter_map(Cell::version);
     versions
@@ -165,7 +186,7 @@ fn stamped<'a>(cells: impl IntoIterator<Item = &'a Cell>) -> Vec<(String, Stamp)
 
 /// The values on a disk, with their stamps. The scripts write each value only once, so a value
 /// identifies its write.
-pub(super) fn stamps_kept(durable: &Durable) -> Vec<(String, Stamp)> {
+fn stamps_kept(durable: &Durable) -> Vec<(String, Stamp)> {
     stamped(durable.table.cells.values())
 }
 
@@ -174,7 +195,7 @@ pub(super) fn stamps_kept(durable: &Durable) -> Vec<(String, Stamp)> {
     clippy::wildcard_enum_match_arm,
     reason = "the others carry no write of a client"
 )]
-pub(super) fn stamps_sent(message: &Message) -> Vec<(String, Stamp)> {
+fn stamps_sent(message: &Message) -> Vec<(String, Stamp)> {
     match message {
         Message::Write { writes, .. } => stamped(writes.iter().map(|(_, cell)| cell)),
         Message::Data { cell, .. } => stamped([cell]),

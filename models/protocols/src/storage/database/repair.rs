@@ -1,7 +1,9 @@
 //! Repair without reads: hints, anti-entropy, siblings, batches, and the garbage collection of
 //! tombstones.
 
-use quorate_protocols::storage::database::{Conflicts, Database, Durable, Level, Message, Timer};
+use quorate_protocols::storage::database::{
+    Cell, Conflicts, Database, Durable, Level, Message, Stamp, Timer,
+};
 use quorate_protocols::values::ring::{Member, Rack, Ring, Token};
 
 mod bugs;
@@ -12,14 +14,11 @@ use super::cluster::{
 };
 use super::history::in_words;
 use super::properties::{
-    CONCURRENT_STAY, CONVERGE, DELETED_STAYS, HINTED, MONOTONIC, ONE_VERSION, PLACEMENT,
-    SWEPT_STAYS, WHOLE,
+    CONCURRENT_STAY, CONVERGE, DELETED_STAYS, HINTED, MONOTONIC, PLACEMENT, SWEPT_STAYS, WHOLE,
 };
 use super::reads_and_writes::Op::{self, Delete, Read, Write, WriteBothKeys};
-use super::reads_and_writes::{
-    FINDS, FINDS_EARLY, clients, model, placed, stamps_kept, stamps_sent,
-};
-use super::{KEY, Model, Nodes, ROUNDS, View, obsolete, reduced, with_idle_retries};
+use super::reads_and_writes::{FINDS, FINDS_EARLY, clients, model, placed, with_one_stamp};
+use super::{KEY, Model, ROUNDS, View, obsolete, reduced, with_idle_retries};
 use crate::common::prelude::*;
 use crate::common::properties::RETURN_ONCE;
 
@@ -139,30 +138,35 @@ fn compared_late(model: Model) -> Model {
 }
 
 /// Like a retry, the delivery of a hint only repeats messages that are in the network.
-fn with_idle_deliveries(model: Model) -> Model {
+pub(super) fn with_idle_deliveries(model: Model) -> Model {
     with_idle_retries(model).never(kind!(fire Timer::Deliver))
 }
 
-/// A model in which replicas must converge.
-fn repairing(bounds: &DatabaseBounds<Op>) -> Model {
-    let replicas = replicas_of(bounds);
+/// Requires that the replicas converge.
+pub(super) fn converging(model: Model, replicas: NodeSet) -> Model {
     let have_converged = move |state: &View<'_>| {
         let mut tables = disks(state, replicas).map(|durable| &durable.table);
         let first = tables.next();
         tables.all(|table| Some(table) == first)
     };
-    clients(bounds)
-        .always_one_value(ONE_VERSION, stamps_kept, stamps_sent)
+    model
         .recovers(CONVERGE, ROUNDS, move |state| {
             nobody_waits(state.clients) && have_converged(state)
         })
         .sometimes("replicas differ", move |state| !have_converged(state))
-        .sometimes("a write is at one replica alone, and returned", |state| {
+}
+
+/// A model in which replicas must converge, although a write may return at one of them.
+fn repairing(bounds: &DatabaseBounds<Op>) -> Model {
+    converging(with_one_stamp(clients(bounds)), replicas_of(bounds)).sometimes(
+        "a write is at one replica alone, and returned",
+        |state| {
             let holders = state
                 .durable_states()
                 .filter(|(_, disk)| !disk.table.cells.is_empty());
             state.ghost.acknowledged().is_some() && holders.count() == 1
-        })
+        },
+    )
 }
 
 fn disks<'a>(state: &View<'a>, nodes: NodeSet) -> impl Iterator<Item = &'a Durable> {
@@ -283,30 +287,58 @@ fn deleting(bounds: &DatabaseBounds<Op>) -> Model {
         .always(observed(DELETED_STAYS), |seen| {
             !seen.ghost.violations.of(DELETED_STAYS)
         })
-        .always(of_nodes(SWEPT_STAYS), nothing_comes_back)
+        .always_between(
+            SWEPT_STAYS,
+            |node| node.durable().map(Kept::on),
+            nothing_comes_back,
+        )
         .sometimes("a tombstone is gone", has_collected)
 }
 
-/// No replica has a value that is older than the tombstones that it has collected. The model has
-/// only one key.
-fn nothing_comes_back(nodes: &Nodes<'_>) -> Result<(), Evidence> {
-    for (id, node) in (0..).map(NodeId).zip(nodes) {
-        let Some(durable) = node
-            .durable()
-            .filter(|durable| durable.table.has_value(KEY))
-        else {
-            continue;
-        };
-        let cell = durable.table.cell(KEY);
-        for fence in durable.fences.values() {
-            require!(
-                fence.swept < cell.stamp(),
-                "{id} stores {cell:?}, although it has collected the tombstones up to {}.",
-                in_words(fence.swept)
-            )?;
+/// The latest stamp up to which this disk has collected tombstones.
+pub(super) fn swept(durable: &Durable) -> Option<Stamp> {
+    durable
+        .fences
+        .values()
+        .filter_map(|fence| fence.swept)
+        .max()
+}
+
+/// The part of a disk that shows a resurrection. The model has only one key.
+#[derive(PartialEq)]
+struct Kept {
+    /// The cell of the key, if it has a value.
+    value: Option<Cell>,
+    swept: Option<Stamp>,
+}
+
+impl Kept {
+    fn on(durable: &Durable) -> Self {
+        Self {
+            value: durable
+                .table
+                .has_value(KEY)
+                .then(|| durable.table.cell(KEY)),
+            swept: swept(durable),
         }
     }
-    Ok(())
+}
+
+/// No replica has a value that is older than the tombstones that it has collected, even if it no
+/// longer knows of that collection.
+fn nothing_comes_back(
+    (earlier_id, earlier): (NodeId, &Kept),
+    (id, now): (NodeId, &Kept),
+) -> Result<(), Evidence> {
+    let Some(cell) = &now.value else {
+        return Ok(());
+    };
+    let swept = now.swept.max(earlier.swept.filter(|_| earlier_id == id));
+    require!(
+        swept < cell.stamp(),
+        "{id} stores {cell:?}, although it has collected the tombstones up to {}.",
+        in_words(swept)
+    )
 }
 
 /// True if some replica has collected tombstones.

@@ -7,8 +7,10 @@
 
 use quorate_checker::histories::OperationId;
 use quorate_machine::protocol::Answer;
-use quorate_protocols::storage::database::{Call, Database, Durable, Event, Task, Version};
-use quorate_protocols::values::kv::{self, Reply, RequestId};
+use quorate_protocols::storage::database::{
+    Call, Database, Durable, Event, Promise, Stamp, Task, Version,
+};
+use quorate_protocols::values::kv::{self, Record, Reply, RequestId};
 
 mod bugs;
 
@@ -17,9 +19,9 @@ use super::cluster::{
     replicas_of, retries, without_read_repair,
 };
 use super::properties::{GONE_STAYS, NEW, ONCE, ONE_MOMENT};
-use super::repair::has_collected;
+use super::repair::{has_collected, swept};
 use super::transactions::transact;
-use super::{KEY, Nodes, ROUNDS, View, obsolete, on_fair_runs, with_idle_retries};
+use super::{KEY, ROUNDS, View, obsolete, on_fair_runs, with_idle_retries};
 use crate::common::kv::{CONFLICT, ClientHistory, FORGOTTEN, RETRIED, RETRY, operation_id};
 use crate::common::prelude::*;
 use crate::common::properties::{CALLS_RETURN, LINEARIZABLE};
@@ -172,63 +174,86 @@ fn model(bounds: &DatabaseBounds<Op>) -> Model {
             seen.ghost.calls.is_linearizable()
         })
         .always(observed(ONCE), |seen| !seen.ghost.violations.of(ONCE))
-        .always(of_nodes(ONE_MOMENT), commands_have_one_moment)
-        .always(of_nodes(GONE_STAYS), nothing_superseded_is_accepted)
+        .always_between(
+            ONE_MOMENT,
+            |node| records(node.durable()?),
+            commands_have_one_moment,
+        )
+        .always_between(
+            GONE_STAYS,
+            |node| node.durable().map(Acceptor::on),
+            nothing_superseded_is_accepted,
+        )
 }
 
-fn disks<'a>(nodes: &Nodes<'a>) -> impl Iterator<Item = (NodeId, &'a Durable)> {
-    let all = (0..).map(NodeId).zip(nodes);
-    all.filter_map(|(id, node)| Some((id, node.durable()?)))
+/// The completion record of each client.
+type Records = Vec<(u64, Record)>;
+
+/// The records of the version on this disk. A later version replaces them, or lets them expire.
+fn records(durable: &Durable) -> Option<Records> {
+    let cell = durable.table.cell(KEY);
+    let records = cell.version().and_then(Version::completions)?.range(..);
+    Some(
+        records
+            .map(|(client, record)| (*client, record.clone()))
+            .collect(),
+    )
 }
 
-/// The completion records of all replicas agree on when each command took effect.
-fn commands_have_one_moment(nodes: &Nodes<'_>) -> Result<(), Evidence> {
-    let mut moments = BTreeMap::new();
-    for (id, durable) in disks(nodes) {
-        let cell = durable.table.cell(KEY);
-        let records = cell.version().and_then(Version::completions);
-        for (client, record) in records.iter().flat_map(|records| records.range(..)) {
-            let serial = record.serial;
-            let (other, moment) = *moments
-                .entry((*client, serial))
-                .or_insert((id, record.moment));
-            require!(
-                moment == record.moment,
-                "Command {serial} of client {client} was executed twice: {other} and {id} have \
-                 records of it from different ballots, and {id} has the reply {:?}.",
-                record.reply
-            )?;
-        }
+/// The completion records agree on when each command took effect.
+fn commands_have_one_moment(
+    (other, earlier): (NodeId, &Records),
+    (id, later): (NodeId, &Records),
+) -> Result<(), Evidence> {
+    for (client, record) in later {
+        let serial = record.serial;
+        let first = earlier
+            .iter()
+            .find(|(of, first)| of == client && first.serial == serial);
+        require!(
+            first.is_none_or(|(_, first)| first.moment == record.moment),
+            "Command {serial} of client {client} was executed twice: {other} and {id} have had \
+             records of it from different ballots, and {id} has the reply {:?}.",
+            record.reply
+        )?;
     }
     Ok(())
 }
 
-fn nothing_superseded_is_accepted(nodes: &Nodes<'_>) -> Result<(), Evidence> {
-    for (id, durable) in disks(nodes) {
-        let accepted = durable
-            .promises
-            .get(KEY)
-            .and_then(|promise| promise.accepted.as_ref());
-        if let Some(version) = accepted.and_then(|accepted| accepted.version.as_ref()) {
-            require!(
-                !is_superseded(durable, version),
-                "{id} has accepted a value with the stamp {:?}, although it has collected a later \
-                 tombstone.",
-                version.stamp
-            )?;
-        }
-    }
-    Ok(())
+/// The part of a disk that shows whether a collected proposal is resumed.
+#[derive(PartialEq)]
+struct Acceptor {
+    /// The stamp of the open proposal, if that has a value.
+    accepted: Option<Stamp>,
+    swept: Option<Stamp>,
 }
 
-/// True if a tombstone that this disk has collected may have superseded the version.
-fn is_superseded(durable: &Durable, version: &Version) -> bool {
-    let swept = durable
-        .fences
-        .values()
-        .filter_map(|fence| fence.swept)
-        .max();
-    version.value.is_some() && Some(version.stamp) < swept
+impl Acceptor {
+    fn on(durable: &Durable) -> Self {
+        let open = durable.promises.get(KEY).and_then(Promise::open_version);
+        let with_value = open.filter(|version| version.value.is_some());
+        Self {
+            accepted: with_value.map(|version| version.stamp),
+            swept: swept(durable),
+        }
+    }
+}
+
+/// No replica accepts a value that a tombstone which it has collected may have superseded, even if
+/// it no longer knows of that collection.
+fn nothing_superseded_is_accepted(
+    (earlier_id, earlier): (NodeId, &Acceptor),
+    (id, now): (NodeId, &Acceptor),
+) -> Result<(), Evidence> {
+    let Some(stamp) = now.accepted else {
+        return Ok(());
+    };
+    let swept = now.swept.max(earlier.swept.filter(|_| earlier_id == id));
+    require!(
+        Some(stamp) >= swept,
+        "{id} has accepted a value with the stamp {stamp:?}, although it has collected a later \
+         tombstone."
+    )
 }
 
 fn never_forgetting(model: Model) -> Model {

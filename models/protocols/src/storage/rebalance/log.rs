@@ -9,7 +9,7 @@ use quorate_checker::model::Draw;
 use quorate_checker::prefix::{N0, N1, N2, N3, PrefixStep, client_calls, deliver, pattern};
 use quorate_protocols::storage::database::{Database, Level};
 use quorate_protocols::storage::rebalance::{
-    Call, Log, Message, Proposal, Rebalance, Step, Timer, View,
+    Call, Durable, Log, Message, Proposal, Stage, Step, Timer, View,
 };
 
 use super::cluster::{
@@ -25,7 +25,7 @@ use crate::storage::database::reads_and_writes::any_call;
 
 pub(super) const AGREE: Property = Property {
     name: "nodes learn the same steps",
-    meaning: "No two nodes learn different steps after the same stage.",
+    meaning: "No two nodes ever learn different steps after the same stage.",
 };
 pub(super) const TRUE: Property = Property {
     name: "answers to changes are true",
@@ -95,7 +95,7 @@ fn proposals<G: Ghost<Variant<Database>>>(model: &Model<G>) -> BTreeMap<CallId, 
 pub(super) fn logged<G: Ghost<Variant<Database>>>(model: Model<G>) -> Model<G> {
     let proposals = proposals(&model);
     model
-        .always(of_nodes(AGREE), agree)
+        .always_between(AGREE, |node| node.durable().map(Learned::on), agree)
         .always(TRUE, move |state| {
             state
                 .ghost
@@ -117,20 +117,35 @@ pub(super) fn logged<G: Ghost<Variant<Database>>>(model: Model<G>) -> Model<G> {
         })
 }
 
-fn agree(nodes: &[&NodeState<Variant<Rebalance>>]) -> Result<(), Evidence> {
-    let all = || (0..).map(NodeId).zip(nodes);
-    let disks = || all().filter_map(|(id, node)| Some((id, node.durable()?)));
-    for (one, durable) in disks() {
-        for (stage, proposal) in &durable.changes {
-            for (other, theirs) in disks().filter(|(_, theirs)| stage_on(theirs) > *stage) {
-                let learned = theirs.changes.get(stage);
-                require!(
-                    learned == Some(proposal),
-                    "After the stage {stage:?}, {one} has learned {proposal:?}, and {other} has \
-                     gone on with {}.",
-                    in_words(learned)
-                )?;
-            }
+/// The steps that a node has learned.
+#[derive(PartialEq)]
+struct Learned {
+    stage: Stage,
+    /// The proposal after each earlier stage that had one.
+    changes: Map<Stage, Proposal>,
+}
+
+impl Learned {
+    fn on(durable: &Durable) -> Self {
+        Self {
+            stage: stage_on(durable),
+            changes: durable.changes.clone(),
+        }
+    }
+}
+
+/// A node that has left a stage has learned the proposal that any node has ever learned after it.
+fn agree(earlier: (NodeId, &Learned), later: (NodeId, &Learned)) -> Result<(), Evidence> {
+    for ((one, ours), (other, theirs)) in [(earlier, later), (later, earlier)] {
+        let changes = ours.changes.iter();
+        for (stage, proposal) in changes.filter(|(stage, _)| theirs.stage > **stage) {
+            let learned = theirs.changes.get(stage);
+            require!(
+                learned == Some(proposal),
+                "After the stage {stage:?}, {one} has learned {proposal:?}, and {other} has gone \
+                 on with {}.",
+                in_words(learned)
+            )?;
         }
     }
     Ok(())

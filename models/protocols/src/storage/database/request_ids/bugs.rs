@@ -8,20 +8,20 @@
 //! coordinator has made.
 
 use quorate_protocols::storage::database::{
-    Accepted, Call, Cell, Command, Database, Lineage, Message, Task, Version,
+    Accepted, Call, Cell, Command, Database, Durable, Lineage, Message, Task, Version,
 };
 use quorate_protocols::storage::expired_records::{EXPIRED_MIN, Excerpt, Expired};
 use quorate_protocols::values::kv::Records;
 
 use super::Op::{BareIncrement, DeleteAsOtherClient, Get, Increment, Retry};
 use super::{
-    LATE_RETRY, is_superseded, model, old_ids, one_ballot, patient, queued, recalling, sweeping,
-    two_ballots,
+    LATE_RETRY, model, old_ids, one_ballot, patient, queued, recalling, sweeping, two_ballots,
 };
 use crate::common::kv::without_expiry;
 use crate::common::prelude::*;
 use crate::common::properties::LINEARIZABLE;
 use crate::storage::database::properties::{GONE_STAYS, NEW, ONCE, ONE_MOMENT};
+use crate::storage::database::repair::swept;
 use crate::storage::database::{KEY, obsolete};
 
 pub(super) fn add(suite: &mut Suite) {
@@ -242,6 +242,11 @@ fn joins(state: &mut State<Database>, call: &Call) -> bool {
         return true;
     }
     false
+}
+
+/// True if a tombstone that this disk has collected may have superseded the version.
+fn is_superseded(durable: &Durable, version: &Version) -> bool {
+    version.value.is_some() && Some(version.stamp) < swept(durable)
 }
 
 /// The completion records of the key at this replica.
