@@ -1,7 +1,8 @@
 //! Models, properties and seeded bugs of [`quorate_protocols::storage::database`].
 //!
-//! This file has the rows for reads and writes at consistency levels. Further rows are in `bugs`,
-//! `levels`, `repair`, `transactions` and `request_ids`. All models begin with `cluster::model`.
+//! The first model, in `from_boot`, has all kinds of repair at once. This file has the rows for
+//! reads and writes at consistency levels. Further rows are in `bugs`, `levels`, `repair`,
+//! `transactions` and `request_ids`. All models begin with `cluster::model`.
 //!
 //! A *cell* is a replica's value or tombstone for one key, and a *stamp* is a timestamp. A *hint*
 //! is a write that its coordinator keeps for replicas that missed it. A *collection* is one round
@@ -13,6 +14,7 @@ use quorate_protocols::storage::database::{Database, Event, Level, Timer};
 pub(crate) mod abstraction;
 mod bugs;
 pub(crate) mod cluster;
+mod from_boot;
 mod history;
 mod levels;
 pub(crate) mod obsolete;
@@ -50,6 +52,7 @@ pub fn protocol() -> Suite {
     let summary = "Dynamo and Cassandra: quorums, repair, hints, tombstones, transactions";
     let mut suite =
         Suite::named("database", summary).source("src/protocols/src/storage/database.rs");
+    from_boot::add(&mut suite);
     models(&mut suite);
     bugs::add(&mut suite);
     reductions(&mut suite);

@@ -2,7 +2,8 @@
 //!
 //! A model is a small cluster, clients with fixed scripts, a budget of faults, and properties. The
 //! checker searches all of its states. `properties::model` makes a model of the bounds of one row.
-//! The rows are in `models` below, in `bugs.rs` and in `deployed.rs`.
+//! The rows are in `models` below, in `bugs.rs` and in `deployed.rs`. In the first, any two
+//! crashes may happen, and a get finishes the put of a crashed coordinator.
 //!
 //! The register is ABD (Attiya, Bar-Noy and Dolev). A *coordinator* runs a put or a get in two
 //! phases: it queries a quorum for the newest version, and then stores a version at a quorum.
@@ -27,7 +28,9 @@ pub use simulation::SimulatedRegister;
 
 use crate::common::prelude::*;
 use crate::common::properties::{FAIR_RUNS, LINEARIZABLE};
-use properties::{Model, PUT_IS_SEEN_EARLY, crashing_in_a_put, model, waiting_in_a_minority};
+use properties::{
+    Model, PUT_IS_SEEN_EARLY, crashing_in_a_put, finishing_a_put, model, waiting_in_a_minority,
+};
 
 /// The quorum register, with its models and seeded bugs.
 pub fn protocol() -> Suite {
@@ -94,22 +97,23 @@ fn models(suite: &mut Suite) {
         first.client([put("B"), get()])
     };
 
-    table.holds("two-gets", two_gets(3));
+    table
+        .holds("two-crashes", one_get(3).crashes(2))
+        .with(on_fair_runs)
+        .with(crashing_in_a_put)
+        .with(finishing_a_put)
+        .with(|model| {
+            model.sometimes("a call waits while a majority has crashed", |state| {
+                crashed(state).count() == 2 && !nobody_waits(state.clients)
+            })
+        });
+    table.holds("two-gets", two_gets(3)).for_playground();
     let writers = nodes(3).client([put("A")]).client([put("B")]);
     // A reduction for large models: skip a state if another one subsumes it.
     table
         .holds("two-writers", writers.client([get()]))
         .by_subsumption();
     table.holds("two-replicas", both(2));
-    table
-        .holds("two-crashes", one_get(3).crashes(2))
-        .with(on_fair_runs)
-        .with(crashing_in_a_put)
-        .with(|model| {
-            model.sometimes("a call waits while a majority has crashed", |state| {
-                crashed(state).count() == 2 && !nobody_waits(state.clients)
-            })
-        });
     table
         .holds("partition", one_get(3).partitions(Partition::all(3), 1))
         .with(on_fair_runs)

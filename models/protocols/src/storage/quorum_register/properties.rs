@@ -4,7 +4,9 @@ use quorate_checker::calls::{HistoryOf, OfCalls as _};
 use quorate_checker::histories::{Limits, check_function};
 use quorate_machine::Quorums;
 use quorate_protocols::storage::quorum_register::client::{Request, TooLong};
-use quorate_protocols::storage::quorum_register::{Call, Event, Message, Register, Tag, Version};
+use quorate_protocols::storage::quorum_register::{
+    Call, Event, Goal, Message, Phase, Register, Tag, Version,
+};
 
 use super::{refinement, state_view};
 use crate::common::prelude::*;
@@ -166,6 +168,31 @@ pub(super) fn crashing_in_a_put(model: Model) -> Model {
     let name = "a coordinator crashes before its put has reached another replica";
     model.sometimes(name, |state| {
         crashed(state).any(|(id, _)| holders(state).contains(&id.into()))
+    })
+}
+
+/// Requires the repair for which a get has its second phase.
+pub(super) fn finishing_a_put(model: Model) -> Model {
+    let name = "a get writes back the unfinished put of a crashed coordinator";
+    model.sometimes(name, |state| {
+        let mut pending = state
+            .running()
+            .flat_map(|(_, node)| node.volatile.pending.values());
+        let writes_back = pending.any(|one| {
+            matches!((&one.goal, one.phase), (Goal::Get, Phase::Store { .. }))
+                && one
+                    .version
+                    .tag
+                    .writer
+                    .is_some_and(|writer| is_down(state, writer))
+        });
+        writes_back
+            && state
+                .ghost
+                .calls()
+                .operations()
+                .iter()
+                .all(|one| one.reply.is_none())
     })
 }
 

@@ -191,8 +191,8 @@ pub(super) fn changing<G: Ghost<Variant<Database>>>(bounds: &RingBounds, calls: 
         .state_view(state_view::of_keys([KEY.into()].into()))
         .refines(ring_change::refinement(vec![KEY.into()]))
         .contacts(bounds.limits.contacts)
-        // A poll only asks for messages that may arrive anyway, so polls are left out until faults
-        // end.
+        // A poll asks for messages that may arrive anyway, and hands over the keys that a node has
+        // lost. Most models leave that until faults end.
         .fires_only_in_fair_suffix("polls", |timer| *timer == Timer::Poll);
     if let Some(retries) = first.database.retries_max {
         model = model.bounded_by(&retries_bound(retries));

@@ -8,7 +8,8 @@
 //! replicating the key, the joining node starts to, and the other replicas keep it. [`ablation`]
 //! tries leaving out each subset of the rules of a change. In most models a single node stands in
 //! for the log of steps. The models in `log` use the replicated log that `quorate serve` runs. The
-//! models in `deployed` have the server's settings, and several keys.
+//! models in `deployed` have the server's settings, and several keys. The first model, in
+//! `from_boot`, lets polls happen at any time, and the others only once faults end.
 
 use quorate_protocols::storage::database::{self, Conflicts, Database};
 use quorate_protocols::storage::rebalance::client::{Request, Timed};
@@ -34,6 +35,7 @@ mod abstraction;
 mod bugs;
 mod cluster;
 mod deployed;
+mod from_boot;
 mod history;
 mod log;
 mod models;
@@ -78,6 +80,7 @@ pub fn protocol() -> Suite {
     let summary = "ring changes: a node joins or leaves the database, which keeps its guarantees";
     let mut suite =
         Suite::named("rebalance", summary).source("src/protocols/src/storage/rebalance.rs");
+    from_boot::add(&mut suite);
     models::add(&mut suite);
     transactions::add(&mut suite);
     log::add(&mut suite);

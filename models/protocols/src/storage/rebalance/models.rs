@@ -72,7 +72,7 @@ fn have_newest(snapshot: &State<'_, History>, replicas: NodeSet) -> bool {
 }
 
 /// Requires the typical effect of a crash.
-fn crashing_in_a_join(joiner: u64) -> impl Fn(Model<History>) -> Model<History> {
+pub(super) fn crashing_in_a_join(joiner: u64) -> impl Fn(Model<History>) -> Model<History> {
     let name = "the joining node crashes with a key, before reads switch to it";
     move |model| {
         model.sometimes(name, move |state| {
