@@ -34,8 +34,8 @@ pub(super) struct History {
     pub(super) successor: Option<CallId>,
     /// The requests for which the sender is timing a term, each with its sender.
     counting: BTreeSet<(NodeId, RequestId)>,
-    /// The holders, with their requests.
-    holders: BTreeSet<(NodeId, RequestId)>,
+    /// The token of each holder, by the holder and its request.
+    holders: BTreeMap<(NodeId, RequestId), Epoch>,
     term: Option<Term>,
     /// The largest granted token.
     leased: Epoch,
@@ -61,7 +61,7 @@ pub(super) struct History {
 
 impl fmt::Debug for History {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let holders: Vec<NodeId> = self.holders.iter().map(|(node, _)| *node).collect();
+        let holders: Vec<NodeId> = self.holders.keys().map(|(node, _)| *node).collect();
         write!(f, "holders {holders:?}; last lease {}", self.leased.0)?;
         if let Some((node, epoch)) = self.writer {
             write!(f, "; last write by {node} with token {}", epoch.0)?;
@@ -145,8 +145,8 @@ impl History {
         });
     }
 
-    fn on_held(&mut self, node: NodeId, request: RequestId) {
-        if let Some((other, _)) = self.holders.iter().find(|(other, _)| *other != node) {
+    fn on_held(&mut self, node: NodeId, request: RequestId, token: Epoch) {
+        if let Some((other, _)) = self.holders.keys().find(|(other, _)| *other != node) {
             let is_excused = require!(
                 self.drifted,
                 "{node} begins to hold the lease while {other} still holds it, although no clock \
@@ -155,13 +155,21 @@ impl History {
             self.violations.check(ONE_HOLDER, is_excused);
             self.overlapped_by_drift |= self.drifted;
         }
-        self.holders.insert((node, request));
+        self.holders.insert((node, request), token);
     }
 
     fn on_accepted(&mut self, writer: Writer) {
         let (node, token) = writer;
         self.unreported.insert(node);
         if let Some((last, last_token)) = self.writer {
+            // A node that has restarted, or whose lease has expired, is a later holder than it was.
+            let is_latest = require!(
+                last_token <= token,
+                "The resource accepts a write of {node} with the token {token:?}, although {last} \
+                 has written with {last_token:?}."
+            );
+            self.violations.check(NO_INTERLEAVING, is_latest);
+            // Two holders may also interleave with the same token.
             let is_in_turn = require!(
                 last == node || !self.earlier_writers.contains(&writer),
                 "The resource accepts another write of {node} with the token {token:?}, although \
@@ -176,6 +184,16 @@ impl History {
         }
     }
 
+    /// True if the resource has accepted a write of this node that the node has not reported. A
+    /// write under a lease that has ended, by a crash or by expiry, does not count.
+    fn has_unreported_write(&self, node: NodeId) -> bool {
+        let has_written =
+            |writer| self.writer == Some(writer) || self.earlier_writers.contains(&writer);
+        let mut leases = self.holders.iter();
+        self.unreported.contains(node)
+            && leases.any(|((holder, _), token)| *holder == node && has_written((node, *token)))
+    }
+
     fn on_lease_event(&mut self, node: NodeId, event: &Event) {
         match event {
             Event::Requested { request } => {
@@ -183,7 +201,7 @@ impl History {
                     self.counting.insert((node, *request));
                 }
             }
-            Event::Held { request, .. } => self.on_held(node, *request),
+            Event::Held { request, epoch } => self.on_held(node, *request, *epoch),
             Event::Stopped { request } => {
                 self.counting.remove(&(node, *request));
                 self.holders.remove(&(node, *request));
@@ -206,7 +224,7 @@ impl History {
                 self.succeeded |= is_successor && matches!(outcome, Outcome::Acquired(_));
                 if *outcome == Outcome::Written {
                     let is_stored = require!(
-                        self.unreported.contains(node),
+                        self.has_unreported_write(node),
                         "{node} answers call {call_id} with Written, but the resource has not \
                          accepted that write."
                     );
@@ -232,7 +250,7 @@ impl Ghost<TimedLease> for History {
     /// start over, because a restarted authority waits for a whole term again.
     fn on_crash(&mut self, node: NodeId) {
         self.counting.retain(|(other, _)| *other != node);
-        self.holders.retain(|(other, _)| *other != node);
+        self.holders.retain(|(other, _), _| *other != node);
         self.term.take_if(|term| term.to == node);
         if let Some(term) = &mut self.term
             && node == AUTHORITY

@@ -96,6 +96,12 @@ fn two_attempts(lease: &mut Lease) {
     lease.attempts = 2;
 }
 
+/// As [`two_writers`], but each client calls a node of its own.
+fn rival_writers() -> LeaseBounds {
+    let first = nodes(4).client_at(NodeId(0), [Acquire, write("1")]);
+    first.client_at(NodeId(1), [Acquire, write("11")])
+}
+
 fn two_writers() -> LeaseBounds {
     let first = nodes(4).client([Acquire, write("1")]);
     first.client([Acquire, write("11")])
@@ -122,12 +128,8 @@ fn models(suite: &mut Suite) {
         .holds("permanent-partitions", renewing_writer())
         .about("at any point one link or one node is cut off permanently")
         .with(with_permanent_partitions);
-    let first = nodes(4).client_at(NodeId(0), [Acquire, write("1")]);
     table
-        .holds(
-            "two-writers",
-            first.client_at(NodeId(1), [Acquire, write("11")]),
-        )
+        .holds("two-writers", rival_writers())
         .about("each client calls a node of its own");
     table
         .holds("crash", two_writers().crashes(1))

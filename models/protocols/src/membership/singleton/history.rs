@@ -14,8 +14,9 @@ pub struct History {
     roles: BTreeMap<NodeId, Role>,
     /// The node that wrote with each token.
     writers: BTreeMap<Epoch, NodeId>,
-    /// The pending client requests to write that were made at a node that did not run the service.
-    aside: BTreeSet<CallId>,
+    /// The pending client requests to write that were made at a node that did not run the service,
+    /// each with that node.
+    aside: BTreeMap<CallId, NodeId>,
     /// The resource has refused a write.
     pub(crate) fenced: bool,
     /// A node that did not run the service has refused a write.
@@ -50,6 +51,19 @@ impl History {
         roles.filter(|role| **role == Role::Runs).count() > 1
     }
 
+    /// A node that does not run the service refuses a write in the step of the call. If only the
+    /// answer were judged, a node could send the write and crash.
+    pub(super) fn require_prompt_refusals(&self) -> Result<(), Evidence> {
+        let Some((call_id, node)) = self.aside.first_key_value() else {
+            return Ok(());
+        };
+        let sentence = format!(
+            "{node} got call {call_id} while it did not run the service, yet it has not refused \
+             the write."
+        );
+        Err(Evidence::from(sentence).with_calls([*call_id]))
+    }
+
     fn on_accepted(&mut self, from: NodeId, epoch: Epoch) {
         if let Some((largest, writer)) = self.writers.last_key_value() {
             let keeps_order = require!(
@@ -75,7 +89,7 @@ impl Ghost<Variant<Singleton>> for History {
         if let Call::Write { call_id, .. } = call
             && !self.runs(node)
         {
-            self.aside.insert(*call_id);
+            self.aside.insert(*call_id, node);
         }
     }
 
@@ -87,7 +101,9 @@ impl Ghost<Variant<Singleton>> for History {
             }
             Event::Lease(lease::Event::Accepted { from, epoch }) => self.on_accepted(*from, *epoch),
             Event::Lease(lease::Event::Refused { .. }) => self.fenced = true,
-            Event::Lease(lease::Event::Done { call_id, outcome }) if self.aside.remove(call_id) => {
+            Event::Lease(lease::Event::Done { call_id, outcome })
+                if self.aside.remove(call_id).is_some() =>
+            {
                 let is_sent = matches!(
                     outcome,
                     Outcome::Written | Outcome::Fenced | Outcome::Unknown

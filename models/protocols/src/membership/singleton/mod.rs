@@ -7,6 +7,7 @@
 //! client's request, at any node and at any time. This covers every view that SWIM or another
 //! detector could have.
 
+use quorate_checker::explanation::Holds as _;
 use quorate_checker::prefix::{N0, N1, client_calls, fire, pattern};
 use quorate_protocols::membership::Membership;
 use quorate_protocols::membership::lease::{self, Lease, Outcome};
@@ -175,10 +176,13 @@ fn model(bounds: &Bounds<Singleton, Op>) -> Model {
             ];
             call(draw.rng.any_of(&ops))
         });
-    for name in [ONE_WRITER, NEVER_FALL, ASIDE] {
+    for name in [ONE_WRITER, NEVER_FALL] {
         model = model.always(observed(name), move |seen| !seen.ghost.violations.of(name));
     }
     model
+        .always(observed(ASIDE), |seen| {
+            seen.ghost.require_prompt_refusals().holds() && !seen.ghost.violations.of(ASIDE)
+        })
         .recovers_with(
             RUNS_AGAIN,
             ROUNDS,

@@ -32,7 +32,8 @@ pub(super) const INDEPENDENT: Property = Property {
 };
 pub(super) const NO_REVIVAL: Property = Property {
     name: "no revival by a stale alive",
-    meaning: "A member believed dead is believed alive again only in a later incarnation.",
+    meaning: "Until it crashes, a member that believes another dead believes it alive again only \
+        in a later incarnation.",
 };
 pub(super) const REFUTES: Property = Property {
     name: "a refutation overrides its suspicion",
@@ -65,9 +66,9 @@ pub(super) struct History {
     /// The members that join later. At first, no member believes them alive, and they believe no
     /// other member alive.
     joining: NodeSet,
-    /// For each suspect, the members whose probes of it failed. `None` in models without
-    /// confirmations.
-    accusers: Option<Map<NodeId, NodeSet>>,
+    /// For each suspect and incarnation, the members whose probes of it failed. `None` in models
+    /// without confirmations.
+    accusers: Option<Map<(NodeId, u64), NodeSet>>,
     pub(super) violations: Violations,
 }
 
@@ -145,11 +146,6 @@ impl History {
 
     fn on_suspicion(&mut self, node: NodeId, target: NodeId, asked: NodeSet) {
         self.suspecting = Some((node, target));
-        if let Some(accusers) = &mut self.accusers {
-            accusers
-                .entry_or_insert_with(target, NodeSet::default)
-                .insert(node);
-        }
         let is_live = |other: NodeId| {
             let emitted = self.views.get(&node).and_then(|view| view.get(&other));
             let at_first = !self.joining.contains(node) && !self.joining.contains(other);
@@ -170,10 +166,17 @@ impl History {
     }
 
     fn on_change(&mut self, node: NodeId, other: NodeId, member_state: MemberState) {
+        let is_its_own = self.suspecting.take() == Some((node, other));
+        let suspect = (other, member_state.incarnation);
+        if is_its_own && let Some(accusers) = &mut self.accusers {
+            accusers
+                .entry_or_insert_with(suspect, NodeSet::default)
+                .insert(node);
+        }
         let accusers = self
             .accusers
             .as_ref()
-            .and_then(|accusers| accusers.get(&other));
+            .and_then(|accusers| accusers.get(&suspect));
         let accusers = accusers.copied().unwrap_or_default();
         let is_independent = require!(
             usize::from(member_state.confirmations) < accusers.len().max(1),
@@ -181,16 +184,16 @@ impl History {
              member, but only the probes of {accusers} have failed."
         );
         self.violations.check(INDEPENDENT, is_independent);
-        let is_its_own = self.suspecting.take() == Some((node, other));
         self.suspicion_spread |= member_state.status == Status::Suspect && !is_its_own;
         let view = self.views.entry_or_insert_with(node, MemberStates::new);
         let Some(before) = view.insert(other, member_state) else {
             return;
         };
-        let revives = before.status == Status::Dead && member_state.status == Status::Alive;
-        self.revived |= revives;
+        self.revived |= before.status == Status::Dead && member_state.status == Status::Alive;
+        // A stale suspicion counts too: it would overwrite the death, and an alive could follow.
+        let stays_dead = before.incarnation == member_state.incarnation && !member_state.is_live();
         let is_news = require!(
-            !revives || before.incarnation < member_state.incarnation,
+            before.is_live() || stays_dead || before.incarnation < member_state.incarnation,
             "{node} held {other} as {before:?}, and now holds it as {member_state:?}, which is no \
              later incarnation."
         );
