@@ -70,7 +70,6 @@ fn delay_max(ticks: u32) -> impl Fn(&mut Limits) {
 fn models(suite: &mut Suite) {
     let mut table = suite.table(model);
     let three = || nodes(3).crashes(1);
-    table.holds("three", three()).deep();
     // Chandra and Toueg's model among the TLA+ examples (`detector_chan96`) has N = 3, T = 1,
     // d0 = 2, a heartbeat every two ticks, and Δ = Φ = 1. According to the example's page, TLC
     // takes more than two hours; this model takes less than a second. The two are not identical,
@@ -79,6 +78,7 @@ fn models(suite: &mut Suite) {
     table
         .holds("published", three().set(timeout(2, 1)).limit(delay_max(1)))
         .about("the published numbers");
+    table.holds("three", three()).for_playground().deep();
     let two = nodes(2).crashes(1).set(timeout(2, 4));
     table
         .holds("two", two.limit(delay_max(4)))

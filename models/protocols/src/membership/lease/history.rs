@@ -106,6 +106,10 @@ impl History {
         !self.earlier_writers.is_empty()
     }
 
+    pub(super) fn last_writer(&self) -> Option<NodeId> {
+        self.writer.map(|(node, _)| node)
+    }
+
     /// True if a second lease was granted.
     pub(super) fn has_second_lease(&self) -> bool {
         self.leased > Epoch(1)

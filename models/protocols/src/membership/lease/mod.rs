@@ -124,10 +124,21 @@ fn with_idle_retries(model: Model) -> Model {
 fn models(suite: &mut Suite) {
     let mut table = suite.table(|bounds| with_idle_retries(model(bounds)));
     let crashing = |model| with_crash_effects(model, |durable| durable);
+    let insisting = rival_writers().set(|lease| {
+        if lease.me == NodeId(1) {
+            two_attempts(lease);
+        }
+    });
+    table
+        .holds("from-boot", insisting.crashes_of(NodeId(0), 1))
+        .about("n1 asks once more if it is denied")
+        .with(with_takeover)
+        .by_subsumption();
     table
         .holds("permanent-partitions", renewing_writer())
         .about("at any point one link or one node is cut off permanently")
-        .with(with_permanent_partitions);
+        .with(with_permanent_partitions)
+        .for_playground();
     table
         .holds("two-writers", rival_writers())
         .about("each client calls a node of its own");
@@ -308,6 +319,20 @@ fn succession(bounds: &LeaseBounds) -> Model {
                     && snapshot.clients.get(successor) == Some(&Client::IDLE)
             },
         )
+}
+
+/// Requires that n0 writes and crashes, and that n1 writes under a later lease.
+fn with_takeover(model: Model) -> Model {
+    with_crashed_holder(model, |durable| durable).sometimes(
+        "a successor writes while the first holder is down",
+        |snapshot| {
+            let history = snapshot.ghost;
+            is_down(snapshot, NodeId(0))
+                && history.has_two_writers()
+                && history.last_writer() == Some(NodeId(1))
+                && !history.drifted
+        },
+    )
 }
 
 /// Lets any partition begin and last, in a model of one client.

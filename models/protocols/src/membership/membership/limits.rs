@@ -4,6 +4,7 @@ use quorate_checker::bounds::Bound;
 use quorate_protocols::membership::{Membership, Message, Timer, singleton, swim};
 
 use crate::common::prelude::*;
+use crate::membership::singleton::OnePing;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Limits {
@@ -15,6 +16,9 @@ pub(super) struct Limits {
     pub(super) pings: &'static [u64],
     /// The number of requests for the lease, after the first, that the timer `KeepLease` may make.
     pub(super) further_requests: u64,
+    /// True if [`OnePing`] bounds the service, in place of `pings` and `further_requests`. Workers
+    /// then also inquire about dead ones.
+    pub(super) has_one_ping: bool,
     /// True if the messages in flight may still arrive in the runs that check liveness.
     pub(super) keeps_messages: bool,
 }
@@ -26,6 +30,7 @@ impl Limits {
             probes: self.probing.contains(me).into(),
             pings: self.pings,
             requests: 1 + self.further_requests,
+            service: self.has_one_ping.then_some(OnePing { me }),
         }
     }
 }
@@ -39,6 +44,8 @@ pub(super) struct NodeBounds {
     /// The maximum number of pings of each worker: see [`Limits::pings`].
     pings: &'static [u64],
     requests: u64,
+    /// See [`Limits::has_one_ping`].
+    service: Option<OnePing>,
 }
 
 impl NodeBounds {
@@ -55,6 +62,9 @@ impl Bound<Membership> for NodeBounds {
             0 => "no probe begins".to_owned(),
             count => format!("probes end at number {count} of each boot"),
         };
+        if let Some(service) = self.service {
+            return format!("{probes}, {}", service.describe());
+        }
         let pings = match self.pings {
             [] => "no worker pings the authority or times out there".to_owned(),
             counts => format!(
@@ -77,6 +87,9 @@ impl Bound<Membership> for NodeBounds {
             Timer::Swim(swim::Timer::Probe { .. }) => {
                 self.probes <= state.volatile.swim.number % NUMBERS
             }
+            Timer::Singleton(timer) if let Some(service) = self.service => {
+                service.holds_back(&state.durable.lease, &state.volatile.singleton, timer)
+            }
             Timer::Singleton(singleton::Timer::KeepLease) => {
                 self.requests <= state.volatile.singleton.lease.requests
             }
@@ -91,13 +104,20 @@ impl Bound<Membership> for NodeBounds {
             Timer::Singleton(singleton::Timer::Vacancy) => {
                 self.pings.is_empty() || state.volatile.singleton.links.front != NodeId(0)
             }
-            Timer::Swim(swim::Timer::Inquire { .. }) => true,
+            Timer::Swim(swim::Timer::Inquire { .. }) => self.service.is_none(),
             Timer::Swim(_) | Timer::Singleton(_) => false,
         }
     }
 
     fn is_lost(&self, from: NodeId, message: &Message) -> bool {
-        matches!(message, Message::Singleton(singleton::Message::Ping { number, .. })
-            if *number < self.pings_of(from))
+        match message {
+            Message::Singleton(message) if let Some(service) = self.service => {
+                service.is_lost(from, message)
+            }
+            Message::Singleton(singleton::Message::Ping { number, .. }) => {
+                *number < self.pings_of(from)
+            }
+            Message::Singleton(_) | Message::Swim(_) => false,
+        }
     }
 }

@@ -49,8 +49,8 @@ const RETRY: TransitionKind =
 /// The name of the step in which a node's timer asks for the lease again. In most models the bounds
 /// allow no further request, so that the step has no effect.
 const KEEP_LEASE: TransitionKind = kind!(fire Timer::Singleton, singleton::Timer::KeepLease);
-/// The name of the step in which SWIM asks a live member about a dead one. That matters only while
-/// a partition lasts, so the timer fires only in the runs that check liveness.
+/// The name of the step in which SWIM asks a live member about a dead one. Of two workers, none is
+/// left to ask. With more, the timer fires only in the runs that check liveness.
 const INQUIRE: TransitionKind = kind!(fire Timer::Swim, swim::Timer::Inquire);
 /// The maximum number of timers that may fire between the last fault and the goal of a liveness
 /// property.
@@ -84,6 +84,16 @@ fn keeping_messages(limits: &mut Limits) {
 }
 
 fn models(suite: &mut Suite) {
+    let pinging = probed(2).set(|node| node.singleton.ping_ms = Some(50));
+    suite
+        .table(|bounds| model(bounds).never(RETRY))
+        .holds(
+            "from-boot",
+            pinging.limit(|limits| limits.has_one_ping = true),
+        )
+        .about("n1 may believe n0 dead")
+        .with(|model| with_takeover(reviving(model)))
+        .by_subsumption();
     let mut table = suite.table(|bounds| model(bounds).never(RETRY).never(KEEP_LEASE));
     let writers = || probed(2).client([write(0)]).client([write(10)]);
     table
@@ -260,6 +270,25 @@ fn contending_writes(model: Model) -> Model {
         .sometimes(observed("a write is fenced"), |seen| {
             seen.ghost.service.fenced
         })
+}
+
+/// Requires that n0 gets the lease, and that n1 gets a later one while it believes n0 dead.
+fn with_takeover(model: Model) -> Model {
+    model.sometimes(
+        "a worker takes over from one that it believes dead",
+        |snapshot| {
+            let running = |id| snapshot.node(id).and_then(NodeState::up);
+            running(NodeId(1))
+                .zip(running(AUTHORITY))
+                .is_some_and(|(second, authority)| {
+                    let authority = &authority.durable.lease.authority;
+                    let holding = second.volatile.singleton.lease.holding.as_ref();
+                    authority.latest.contains_key(&NodeId(0))
+                        && holding.is_some_and(|holding| holding.epoch == authority.epoch)
+                        && !live_workers(&second.volatile.swim).contains(NodeId(0))
+                })
+        },
+    )
 }
 
 fn reviving(model: Model) -> Model {

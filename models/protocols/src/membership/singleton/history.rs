@@ -45,6 +45,11 @@ impl History {
         writers.len() > 1
     }
 
+    /// The node that wrote with the largest token.
+    pub(super) fn last_writer(&self) -> Option<NodeId> {
+        self.writers.last_key_value().map(|(_, node)| *node)
+    }
+
     /// True if both nodes run the service.
     pub(crate) fn both_run(&self) -> bool {
         let roles = self.roles.values();

@@ -6,6 +6,8 @@
 //! The checker controls the failure detectors: each view of the live workers is delivered as a
 //! client's request, at any node and at any time. This covers every view that SWIM or another
 //! detector could have.
+//!
+//! Only the first model lets a worker ping in its search, and so moves the line of workers.
 
 use quorate_checker::explanation::Holds as _;
 use quorate_checker::prefix::{N0, N1, client_calls, fire, pattern};
@@ -19,6 +21,7 @@ use quorate_protocols::values::group::Group;
 
 mod bugs;
 mod history;
+mod limits;
 pub(crate) mod state_view;
 
 use Op::{Sees, Write};
@@ -28,6 +31,7 @@ use crate::common::prelude::*;
 use crate::common::properties::SERVES_WHILE_PARTITION;
 use crate::membership::lease::with_crash_effects;
 pub(crate) use bugs::hold_without_lease;
+pub(crate) use limits::OnePing;
 
 pub const ONE_WRITER: Property = Property {
     name: "one writer per epoch",
@@ -120,7 +124,19 @@ fn seeing_each_other() -> Bounds<Singleton, Op> {
     first.client_at(N1, [Sees(WORKERS)])
 }
 
+/// Both workers see each other and write, so only the answer to a ping moves the service.
+fn pinging() -> Bounds<Singleton, Op> {
+    let first = nodes(4).client_at(N0, [Sees(WORKERS), Write(0)]);
+    let both = first.client_at(N1, [Sees(WORKERS), Write(10)]);
+    both.set(|service: &mut Singleton| service.ping_ms = Some(50))
+}
+
 fn models(suite: &mut Suite) {
+    suite
+        .table(|bounds| model(bounds).never(RETRY))
+        .holds("from-boot", pinging().crashes_of(N0, 1))
+        .with(|model| with_takeover(contending_writes(model)))
+        .by_subsumption();
     suite
         .table(permanent_partitions)
         .about("deployed settings")
@@ -130,7 +146,8 @@ fn models(suite: &mut Suite) {
     let writers = split().client([Write(0)]).client([Write(10)]);
     table
         .holds("crash", writers.crashes(1))
-        .with(|model| with_crash_effects(contending_writes(model), |durable| durable));
+        .with(|model| with_crash_effects(contending_writes(model), |durable| durable))
+        .for_playground();
     table
         .holds("healing", healing())
         .about("at last both workers see each other")
@@ -159,11 +176,17 @@ fn model(bounds: &Bounds<Singleton, Op>) -> Model {
         })
     };
     let unbounded = bounds.all().iter().map(|me| node(me, REQUESTS_UNBOUNDED));
-    let mut model = bounds
-        .model(History::default(), |me| node(me, 1), calls)
+    let model = if node(N0, 1).machine().ping_ms.is_some() {
+        let bounded = |me| node(me, REQUESTS_UNBOUNDED).within(OnePing { me });
+        bounds.model(History::default(), bounded, calls)
+    } else {
+        bounds
+            .model(History::default(), |me| node(me, 1), calls)
+            .bounded_by_setting("a node acquires or renews the lease only once after each decision")
+    };
+    let mut model = model
         .state_view(state_view::draw)
         .fair_suffix_machines(unbounded.collect())
-        .bounded_by_setting("a node acquires or renews the lease only once after each decision")
         .contacts(WORKERS)
         .random_calls(|draw| {
             let write = Write(draw.id);
@@ -191,7 +214,7 @@ fn model(bounds: &Bounds<Singleton, Op>) -> Model {
                 suffix.without_history().without_calls().then_reaches(
                     WORKERS,
                     view_of(WORKERS),
-                    |nodes| runs(nodes[0]),
+                    first_in_line_runs,
                 )
             },
         )
@@ -216,6 +239,23 @@ fn model(bounds: &Bounds<Singleton, Op>) -> Model {
 fn runs(node: &NodeState<Variant<Singleton>>) -> bool {
     node.up().is_some_and(|state| {
         state.volatile.role == Role::Runs && state.volatile.lease.holding.is_some()
+    })
+}
+
+/// True if the service runs at the worker that is first in the authority's line.
+fn first_in_line_runs(nodes: &[&NodeState<Variant<Singleton>>]) -> bool {
+    let authority = nodes[WORKERS.len()].up();
+    let has_moved = authority.is_some_and(|state| state.volatile.links.front == N1);
+    runs(nodes[usize::from(has_moved)])
+}
+
+/// Requires that n0 writes and crashes, and that n1 writes under a later lease.
+fn with_takeover(model: Model) -> Model {
+    model.sometimes("a worker takes over from one that is down", |snapshot| {
+        is_down(snapshot, N0)
+            && snapshot.node(N1).is_some_and(runs)
+            && snapshot.ghost.both_wrote()
+            && snapshot.ghost.last_writer() == Some(N1)
     })
 }
 

@@ -153,6 +153,8 @@ fn late(lateness: Lateness) -> ClusterBounds {
 
 fn models(suite: &mut Suite) {
     let mut table = suite.table(model);
+    // The timers of a round fire only in a model in which something is late.
+    table.holds("pause", late(Lateness::Pause));
     table.holds("two", nodes(2).crashes(1));
     table
         .holds("two-crash", nodes(2).crashes(1).limit(partitions(2)))
@@ -187,7 +189,6 @@ fn models(suite: &mut Suite) {
         .with(with_unnoticed_crash)
         .deep();
     table.holds("old-heartbeat", late(Lateness::OldHeartbeat));
-    table.holds("pause", late(Lateness::Pause));
 }
 
 /// The model of a row. Its only node simulates the whole cluster, with its clock and its faults.

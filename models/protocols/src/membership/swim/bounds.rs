@@ -9,6 +9,9 @@ use crate::common::prelude::*;
 pub(super) struct Limits {
     /// The maximum number of probes per boot of the first members. The others make none.
     pub(super) probes: &'static [u64],
+    /// True if inquiries (asking a live member about a dead one) happen in the search too, and not
+    /// only in the fair suffix.
+    pub(super) inquires: bool,
     pub(super) crash: Crash,
     /// True if the last member is not in the group at first, and joins it through the first member.
     pub(super) last_joins: bool,
@@ -26,6 +29,7 @@ impl Default for Limits {
     fn default() -> Self {
         Self {
             probes: &[],
+            inquires: false,
             crash: Crash::Restart,
             last_joins: false,
             suspicion: Suspicion::TimesOut,
@@ -42,6 +46,7 @@ impl Limits {
         let probes = (0..).zip(self.probes).find(|(id, _)| *id == me.0);
         MemberBounds {
             probes: probes.map_or(0, |(_, count)| *count),
+            inquires: self.inquires,
             loses_disk: self.crash == Crash::EmptyDisk && me == NodeId(0),
             suspicion: self.suspicion,
             is_cut_off: self.loses_all_messages,
@@ -52,6 +57,7 @@ impl Limits {
     pub(super) fn in_fair_suffix(&self, me: NodeId) -> MemberBounds {
         MemberBounds {
             probes: u64::MAX,
+            inquires: true,
             suspicion: Suspicion::TimesOut,
             is_cut_off: false,
             ..self.of(me)
@@ -67,6 +73,7 @@ impl Limits {
 pub(super) struct MemberBounds {
     /// The maximum number of probes per boot.
     probes: u64,
+    inquires: bool,
     /// See [`Crash::EmptyDisk`].
     loses_disk: bool,
     suspicion: Suspicion,
@@ -77,9 +84,13 @@ pub(super) struct MemberBounds {
 impl MemberBounds {
     /// The bounds in words, for the verdict.
     pub(super) fn describe(self) -> String {
-        let mut words = match self.probes {
-            0 => "no probe or inquiry begins".to_owned(),
-            count => format!("probes end at number {count} of each boot, and no inquiry begins"),
+        let mut words = match (self.probes, self.inquires) {
+            (0, false) => "no probe or inquiry begins".to_owned(),
+            (0, true) => "no probe begins".to_owned(),
+            (count, false) => {
+                format!("probes end at number {count} of each boot, and no inquiry begins")
+            }
+            (count, true) => format!("probes end at number {count} of each boot"),
         };
         if self.suspicion == Suspicion::Stays {
             words += ", and no suspicion times out";
@@ -148,10 +159,7 @@ impl Mutation<Swim> for MemberBounds {
         let is_beyond = match &input {
             Input::Timer(Timer::Probe { .. }) => self.probes <= state.volatile.number % NUMBERS,
             Input::Timer(Timer::Suspicion { .. }) => self.suspicion == Suspicion::Stays,
-            // Inquiries (asking a live member about a dead one) matter only while a partition
-            // lasts. So they happen only in the runs that check liveness, in which probes are
-            // unbounded.
-            Input::Timer(Timer::Inquire { .. }) => self.probes != u64::MAX,
+            Input::Timer(Timer::Inquire { .. }) => !self.inquires,
             Input::Timer(_) | Input::Call(_) | Input::Message { .. } => false,
         };
         match input {

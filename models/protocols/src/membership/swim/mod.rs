@@ -52,6 +52,10 @@ fn stops(limits: &mut Limits) {
     limits.crash = Crash::Stop;
 }
 
+fn inquiries(limits: &mut Limits) {
+    limits.inquires = true;
+}
+
 fn no_updates(swim: &mut Swim) {
     swim.updates_max = 0;
 }
@@ -81,6 +85,12 @@ fn client_leaves() -> [Call; 2] {
 fn models(suite: &mut Suite) {
     let mut table = suite.table(model);
     let symmetric = |count| move |model: Model| model.symmetric(NodeSet::first(count));
+    let one_stops = || members(3, &[1, 1]).crashes_of(N2, 1).limit(stops);
+    table
+        .holds("from-boot", one_stops().limit(inquiries))
+        .with(symmetric(2))
+        .with(with_spread)
+        .by_subsumption();
     table
         .holds("three", members(3, &[1, 1]))
         .with(symmetric(2))
@@ -101,10 +111,7 @@ fn models(suite: &mut Suite) {
         )
         .with(with_false_death);
     table
-        .holds(
-            "crash-stop",
-            members(3, &[1, 1]).crashes_of(N2, 1).limit(stops),
-        )
+        .holds("crash-stop", one_stops())
         .with(symmetric(2))
         .with(with_spread)
         .by_subsumption();
@@ -150,6 +157,8 @@ fn reductions(suite: &mut Suite) {
     let mut table = suite.table(model);
     table.sound(obsolete, "obsolete, two members", two());
     table.sound(obsolete, "obsolete, three members", members(3, &[1]));
+    let inquiring = members(3, &[1]).limit(inquiries);
+    table.sound(obsolete, "obsolete, inquiries", inquiring);
     let stopping = two().crashes_of(N1, 1).limit(stops);
     table.sound(obsolete, "obsolete, a permanent crash", stopping);
     table.sound(obsolete, "obsolete, a restart", two().crashes_of(N1, 1));
@@ -222,9 +231,11 @@ fn model_of(bounds: &SwimBounds, swim: impl Fn(NodeId) -> Swim) -> Model {
         )
         .fair_suffix_machines(bounds.all().iter().map(unbounded).collect())
         .state_view(state_view::draw)
-        .refines(abstraction::refinement())
-        .never(kind!(fire Timer::Inquire));
-    let model = with_properties(model, bounds);
+        .refines(abstraction::refinement());
+    let mut model = with_properties(model, bounds);
+    if !limits.inquires {
+        model = model.never(kind!(fire Timer::Inquire));
+    }
     if limits.loses_all_messages {
         return model.except(REFUTED).except(REVIVED);
     }
