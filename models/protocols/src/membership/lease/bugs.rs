@@ -9,7 +9,7 @@ use quorate_protocols::membership::lease::{Epoch, Event, Message, Timer};
 
 use super::{
     AUTHORITY, DRIFT, LeaseBounds, Model, NO_INTERLEAVING, ONE_HOLDER, PASSES_ON, RESOURCE, STORED,
-    before_successor, model, renewing_writer, rival_writers, succession, two_writers,
+    TOKENS_RISE, before_successor, model, renewing_writer, succession, two_writers,
     with_idle_retries, with_permanent_partitions, write,
 };
 use crate::common::prelude::*;
@@ -94,7 +94,14 @@ fn of_writing(suite: &mut Suite) {
                 node.state.durable.resource.epoch = Epoch(0);
             }
         })
-        .breaks(NO_INTERLEAVING, rival_writers());
+        .breaks(NO_INTERLEAVING, two_writers());
+    table
+        .again("no-fence")
+        .named(
+            "late-write-accepted",
+            "the resource accepts any token, so a late write undoes one under a later lease",
+        )
+        .breaks(TOKENS_RISE, two_writers());
     table
         .bug(
             "fence-forgotten",
@@ -197,6 +204,6 @@ fn of_assumptions(suite: &mut Suite) {
             "lying-resource",
             "the resource's disk loses what it acknowledged",
         )
-        .breaks(NO_INTERLEAVING, rival_writers().crashes_of(RESOURCE, 1))
+        .breaks(NO_INTERLEAVING, two_writers().crashes_of(RESOURCE, 1))
         .with(lying);
 }

@@ -5,7 +5,7 @@
 use quorate_checker::clocks::TimedEvent;
 use quorate_protocols::membership::lease::{Epoch, Event, Outcome, RequestId, Timer};
 
-use super::{AUTHORITY, NO_INTERLEAVING, ONE_HOLDER, STORED, TERM, TimedLease};
+use super::{AUTHORITY, NO_INTERLEAVING, ONE_HOLDER, STORED, TERM, TOKENS_RISE, TimedLease};
 use crate::common::prelude::*;
 
 /// A term that both the authority and the holder are timing, with the ticks of each clock so far.
@@ -172,7 +172,7 @@ impl History {
                 "The resource accepts a write of {node} with the token {token:?}, although {last} \
                  has written with {last_token:?}."
             );
-            self.violations.check(NO_INTERLEAVING, is_latest);
+            self.violations.check(TOKENS_RISE, is_latest);
             // Two holders may also interleave with the same token.
             let is_in_turn = require!(
                 last == node || !self.earlier_writers.contains(&writer),

@@ -31,6 +31,11 @@ const ONE_HOLDER: Property = Property {
     name: "one holder at a time",
     meaning: "No two nodes hold the lease at once, as long as clocks drift within the bound.",
 };
+const TOKENS_RISE: Property = Property {
+    name: "accepted tokens never fall",
+    meaning: "The resource accepts no write under an earlier lease than that of its last write, \
+        even from a node that has restarted or acquired the lease anew.",
+};
 const NO_INTERLEAVING: Property = Property {
     name: "holders do not interleave",
     meaning: "Once a later holder has written, no earlier one writes.",
@@ -245,7 +250,7 @@ fn common_model(bounds: &LeaseBounds) -> Model {
     if !bounds.all().contains(RESOURCE) {
         return model;
     }
-    for name in [NO_INTERLEAVING, STORED] {
+    for name in [NO_INTERLEAVING, TOKENS_RISE, STORED] {
         model = model.always(observed(name), move |seen| !seen.ghost.violations.of(name));
     }
     model
