@@ -10,7 +10,7 @@ use crate::faults::crashed;
 
 pub(super) const ONE_VALUE: Property = Property {
     name: "only a single value is chosen",
-    meaning: "No two processes have learned different values.",
+    meaning: "All values that processes have ever learned are the same.",
 };
 
 type Model = ModelOf<Paxos>;
@@ -25,8 +25,13 @@ pub(super) fn model(bounds: &BoundsOf<Paxos, Limits>) -> Model {
         .random_calls(|draw| Propose(draw.rng.any_of(&['A', 'B', 'C', 'D', 'E'])))
         // A reduction: a message is obsolete once its delivery can no longer have any effect.
         .drop_obsolete(obsolete::for_sender, obsolete::for_receiver)
-        // `of_nodes` declares that the property reads only the states of the nodes.
-        .always(of_nodes(ONE_VALUE), one_value)
+        // This compares any two moments of a run, since a crash erases what a process has learned.
+        .always_between(ONE_VALUE, learned, |(a, one), (b, other)| {
+            require!(
+                one == other,
+                "{a} has learned {one:?}, but {b} has learned {other:?}."
+            )
+        })
         // The first request to take effect chooses its value, and all requests return that value.
         .linearizable(|chosen: &mut Option<Value>, Propose(value)| *chosen.get_or_insert(value))
         .refines(abstraction::refinement());
@@ -47,18 +52,11 @@ pub(super) fn model(bounds: &BoundsOf<Paxos, Limits>) -> Model {
     }
 }
 
-fn one_value(processes: &[&NodeState<MachineOf<Paxos>>]) -> Result<(), Evidence> {
-    let mut first = None;
-    for (id, process) in processes.running() {
-        if let Phase::Learned(value) = process.volatile.phase {
-            let (learner, chosen) = *first.get_or_insert((id, value));
-            require!(
-                value == chosen,
-                "{learner} has learned {chosen:?}, but {id} has learned {value:?}."
-            )?;
-        }
-    }
-    Ok(())
+fn learned(process: &NodeState<MachineOf<Paxos>>) -> Option<Value> {
+    let Phase::Learned(value) = process.up()?.volatile.phase else {
+        return None;
+    };
+    Some(value)
 }
 
 /// Requires the typical effect of a crash.

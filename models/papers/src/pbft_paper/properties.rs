@@ -3,6 +3,7 @@
 use quorate_checker::calls::RETURNS_ONCE;
 use quorate_checker::prelude::*;
 use quorate_checker::state::NodeState;
+use quorate_machine::Seq;
 use quorate_machine::protocol::{Answer, Numbered};
 use quorate_papers::pbft::{Digest, Durable, Operation, Pbft, Phase, Timer};
 
@@ -11,7 +12,7 @@ use super::limits::{Limits, Timeouts, members};
 
 pub(super) const AGREEMENT: Property = Property {
     name: "Agreement",
-    meaning: "No two correct replicas execute different requests at one sequence number.",
+    meaning: "No two correct replicas ever execute different requests at one sequence number.",
 };
 pub(super) const SERVES: Property = Property {
     name: "a quorum serves",
@@ -53,7 +54,7 @@ pub(super) fn replicas(bounds: &BoundsOf<Pbft, Limits>) -> Model {
             Timer::Suspect(_) => false,
         })
         .drop_obsolete(|_, _| true, move |sent, to| limits.is_obsolete(sent, to))
-        .always(of_nodes(AGREEMENT), agree)
+        .always_between(AGREEMENT, executed, agree)
         .refines(refinement())
 }
 
@@ -110,20 +111,23 @@ fn for_some_pair(nodes: &Nodes<'_>, holds: impl Fn(&Durable, &Durable) -> bool) 
     disks(nodes).any(|one| disks(nodes).any(|other| holds(one, other)))
 }
 
-fn agree(nodes: &Nodes<'_>) -> Result<(), Evidence> {
-    for (index, (a, one)) in nodes.durable_states().enumerate() {
-        for (b, other) in nodes.durable_states().skip(index + 1) {
-            let both = one.executed.iter().zip(&other.executed);
-            for (sequence, (first, second)) in (1..).zip(both) {
-                require!(
-                    first == second,
-                    "At sequence number {sequence}, {a} has executed {first:?}, but {b} has \
-                     executed {second:?}."
-                )?;
-            }
-        }
-    }
-    Ok(())
+fn executed(replica: &NodeState<MachineOf<Pbft>>) -> Option<Seq<Digest>> {
+    let executed = &replica.durable()?.executed;
+    (!executed.is_empty()).then(|| executed.clone())
+}
+
+fn agree(
+    (a, one): (NodeId, &Seq<Digest>),
+    (b, other): (NodeId, &Seq<Digest>),
+) -> Result<(), Evidence> {
+    let common = one.shared_prefix(other);
+    let Some((first, second)) = one.get(common).zip(other.get(common)) else {
+        return Ok(());
+    };
+    Err(Evidence::from(format!(
+        "At sequence number {}, {a} has executed {first:?}, but {b} has executed {second:?}.",
+        common + 1
+    )))
 }
 
 /// Requires a run in which a request is executed although the primary equivocates.

@@ -2,7 +2,8 @@
 
 use quorate_checker::calls::Calls;
 use quorate_checker::prelude::*;
-use quorate_checker::state::Snapshot;
+use quorate_checker::state::{NodeState, Snapshot};
+use quorate_machine::Map;
 use quorate_papers::strong_store::{Call, Key, Message, Record, Role, Store, Term, Timer, Value};
 
 use super::{KEY, Limits, abstraction, execute, get, obsolete, state_view};
@@ -10,7 +11,7 @@ use crate::faults::of_each;
 
 pub(super) const ONE_LEADER: Property = Property {
     name: "one leader per term",
-    meaning: "No two nodes lead the same term.",
+    meaning: "No two nodes ever lead the same term.",
 };
 pub(super) const SURVIVES: Property = Property {
     name: "committed writes survive",
@@ -18,11 +19,14 @@ pub(super) const SURVIVES: Property = Property {
 };
 pub(super) const ONE_VALUE: Property = Property {
     name: "one value per version",
-    meaning: "All records of a key that have the same term and version have the same value.",
+    meaning: "All records of a key that were ever stored with the same term and version have the \
+        same value.",
 };
 
 pub(super) type Model = ModelOf<Store>;
 pub(super) type View<'a> = Snapshot<'a, MachineOf<Store>, Calls<Store>>;
+type Replica = NodeState<MachineOf<Store>>;
+type Records = Map<Key, Record>;
 
 /// The model of a row, with all properties that every model has.
 pub(super) fn model(bounds: &BoundsOf<Store, Limits>) -> Model {
@@ -52,9 +56,14 @@ pub(super) fn model(bounds: &BoundsOf<Store, Limits>) -> Model {
         .linearizable(|values: &mut BTreeMap<Key, Value>, call: Call| {
             execute(values.entry(call.key().clone()).or_default(), &call)
         })
-        .always(ONE_LEADER, one_leader)
+        .always_between(ONE_LEADER, term_led, |(a, term), (b, other)| {
+            require!(
+                a == b || term != other,
+                "{a} and {b} both lead term {term}."
+            )
+        })
         .always(SURVIVES, commits_are_on_a_majority)
-        .always(ONE_VALUE, one_value)
+        .always_between(ONE_VALUE, stored, one_value)
         .refines(abstraction::refinement());
     if bounds.nodes == 2 {
         // The only follower has voted for the leader, so a heartbeat tells it nothing.
@@ -113,12 +122,9 @@ pub(super) fn records<'a>(state: &View<'a>) -> impl Iterator<Item = (NodeId, &'a
     })
 }
 
-fn one_leader(state: &View<'_>) -> Result<(), Evidence> {
-    let mut by_term = BTreeMap::new();
-    leaders(state).try_for_each(|(id, term)| {
-        let first = *by_term.entry(term).or_insert(id);
-        require!(first == id, "{first} and {id} both lead term {term}.")
-    })
+fn term_led(node: &Replica) -> Option<Term> {
+    let State { durable, volatile } = node.up()?;
+    matches!(volatile.role, Role::Leader { .. }).then_some(durable.term)
 }
 
 fn commits_are_on_a_majority(state: &View<'_>) -> Result<(), Evidence> {
@@ -135,20 +141,26 @@ fn commits_are_on_a_majority(state: &View<'_>) -> Result<(), Evidence> {
     })
 }
 
-fn one_value(state: &View<'_>) -> Result<(), Evidence> {
-    let mut by_stamp = BTreeMap::new();
-    records(state).try_for_each(|(id, key, record)| {
-        let Record {
-            term,
-            version,
-            value,
-            ..
-        } = record;
-        let (first, known) = *by_stamp.entry((key, record.stamp())).or_insert((id, value));
-        require!(
-            known == value,
-            "Version {version} of {key:?} in term {term} is {known:?} at {first}, but {value:?} at \
-             {id}."
-        )
-    })
+fn stored(node: &Replica) -> Option<Records> {
+    let records = &node.durable()?.records;
+    (!records.is_empty()).then(|| records.clone())
+}
+
+fn one_value(
+    (a, ours): (NodeId, &Records),
+    (b, theirs): (NodeId, &Records),
+) -> Result<(), Evidence> {
+    for (key, our) in ours {
+        if let Some(their) = theirs.get(key) {
+            require!(
+                our.stamp() != their.stamp() || our.value == their.value,
+                "Version {} of {key:?} in term {} is {:?} at {a}, but {:?} at {b}.",
+                our.version,
+                our.term,
+                our.value,
+                their.value
+            )?;
+        }
+    }
+    Ok(())
 }
