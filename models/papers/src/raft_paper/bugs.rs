@@ -104,6 +104,15 @@ fn of_figure_8(suite: &mut Suite) {
             }
         })
         .breaks(LOG_MATCHING, two_writes_and_a_read());
+    suite
+        .table(leaderless)
+        .again("figure-8-counted")
+        .named(
+            "figure-8-counted-from-boot",
+            "Figure 8, with no given step: a leader counts copies of an entry of an earlier term",
+        )
+        // This breaks before State Machine Safety does, so a shortest trace is within reach.
+        .breaks(LEADER_COMPLETENESS, two_writes());
 }
 
 /// The leader's last rule in Figure 2, without its condition `log[N].term == currentTerm`. The

@@ -31,6 +31,21 @@ pub(super) fn replacing_a_crashed_leader(model: Model) -> Model {
     })
 }
 
+pub(super) fn committing_an_old_entry(model: Model) -> Model {
+    let name = "a leader crashes, and its successor commits its entry beneath a new one";
+    model.sometimes(name, |state| {
+        let leaders = || state.running().filter(|(_, server)| leads(server));
+        let has_crashed = |term| {
+            crashed(state).any(|(id, old)| {
+                old.current_term == term && old.voted_for == Some(id) && !old.log.is_empty()
+            })
+        };
+        leaders().any(|(_, new)| {
+            matches!(applied(new)[..], [old, own] if old.term < own.term && has_crashed(old.term))
+        })
+    })
+}
+
 pub(super) fn replacing_a_cut_off_leader(model: Model) -> Model {
     let name = "a leader is cut off, and its successor commits an entry";
     sometimes_cut_off(model, name, |state, cut_off| {

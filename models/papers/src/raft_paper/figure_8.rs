@@ -1,6 +1,7 @@
 //! The models of Figure 8 of the paper, in which an entry is replaced although a majority holds it.
 //!
-//! They begin after a *prefix*: scripted steps that lead to the state in which the search begins.
+//! One begins at boot. The others are smaller, since they begin after a *prefix*: scripted steps
+//! that lead to the state in which the search begins.
 
 use quorate_checker::prefix::{N0, N1, N2, PrefixStep, client_calls, deliver, fire, pattern};
 use quorate_checker::prelude::*;
@@ -9,7 +10,7 @@ use quorate_papers::raft::Command::{self, Get, Set};
 use quorate_papers::raft::{Message, Raft, Timer};
 
 use super::properties::{Model, applied, leads, model};
-use super::{Limits, terms};
+use super::{Limits, leaderless, terms};
 
 /// Parts (a) and (b) of the figure, for which three servers are enough. n0 leads term 1 and n1
 /// leads term 2. Each appends an entry at index 1 that no other server receives.
@@ -25,7 +26,7 @@ pub const PREFIX: &[PrefixStep<Message, Timer>] = &[
     client_calls(0, N1),
 ];
 
-/// Parts (c) and (d): two more terms, in which either entry may replace the other.
+/// Parts (a) to (d): in the last two of four terms, either entry may replace the other.
 pub(super) fn two_writes() -> BoundsOf<Raft, Limits> {
     nodes(3).limit(terms(4)).client([Set('x', 1), Set('x', 2)])
 }
@@ -57,6 +58,11 @@ pub(super) fn models(suite: &mut Suite) {
         .holds("old-entries", two_writes_and_a_read())
         .with(committing_either_entry)
         .by_subsumption();
+    suite
+        .table(leaderless)
+        .holds("figure-8-from-boot", two_writes())
+        .with(electing_without_the_entry)
+        .by_subsumption();
 }
 
 /// Requires the dangerous state: a leader has copied its old entry to a majority, and another
@@ -67,7 +73,8 @@ fn electing_without_the_entry(model: Model) -> Model {
         let servers = state.running().map(|(_, server)| server);
         let (holders, others): (Vec<_>, Vec<_>) =
             servers.partition(|server| server.durable.term_at(1) == Some(1));
-        holders.len() == 2 && leads(others[0]) && others[0].durable.current_term == 4
+        holders.len() == 2
+            && matches!(others[..], [new] if leads(new) && new.durable.current_term == 4)
     })
 }
 

@@ -5,7 +5,8 @@
 //! network may always lose, repeat and reorder messages.
 //!
 //! `properties::model` makes a model of the bounds of one row. The rows are in `models` below, in
-//! `figure_8.rs` and in `bugs.rs`.
+//! `figure_8.rs` and in `bugs.rs`. In the first, every timer fires, and a new leader replaces one
+//! that has crashed. Most of the others leave out heartbeats, to stay small or to go further.
 
 mod abstraction;
 mod bugs;
@@ -22,7 +23,10 @@ use quorate_papers::raft::{Raft, Term};
 
 use crate::faults::of_each;
 pub use abstraction::SPECIFICATION;
-use fault_effects::{replacing_a_crashed_leader, replacing_a_cut_off_leader, restarting_a_leader};
+use fault_effects::{
+    committing_an_old_entry, replacing_a_crashed_leader, replacing_a_cut_off_leader,
+    restarting_a_leader,
+};
 use properties::{Model, model};
 
 /// Raft as in the paper, with its models and seeded bugs.
@@ -50,6 +54,10 @@ fn terms(count: Term) -> impl FnOnce(&mut Limits) {
     move |limits| limits.terms = count
 }
 
+fn heartbeats(limits: &mut Limits) {
+    limits.heartbeats = true;
+}
+
 /// A model that begins without a leader, so that the servers are interchangeable.
 fn leaderless(bounds: &BoundsOf<Raft, Limits>) -> Model {
     model(bounds).symmetric(bounds.all())
@@ -67,8 +75,18 @@ fn models(suite: &mut Suite) {
     let write_and_read = |servers| nodes(servers).client([Set('x', 1), Get('x')]);
 
     let mut table = suite.table(leaderless);
-    table.holds("elections", nodes(3).limit(terms(2)).crashes(1));
-    table.holds("two-terms", write(3).limit(terms(2)));
+    let two_leaders = write_and_read(3).limit(terms(2)).limit(heartbeats);
+    table
+        .holds("crash-and-new-leader", two_leaders.crashes(1))
+        .with(replacing_a_crashed_leader)
+        .with(committing_an_old_entry)
+        // A reduction for large models: skip a state if another one can do all that it can.
+        .by_subsumption();
+    let no_client = nodes(3).limit(terms(2)).limit(heartbeats);
+    table.holds("elections", no_client.crashes(1));
+    table
+        .holds("two-terms", write(3).limit(terms(2)))
+        .for_playground();
     table
         .holds("crash", write_and_read(3).limit(terms(1)).crashes(1))
         .with(restarting_a_leader);
@@ -76,29 +94,20 @@ fn models(suite: &mut Suite) {
     table
         .holds("partition", cut_off.limit(terms(2)))
         .with(replacing_a_cut_off_leader)
-        // A reduction for large models: skip a state if another one can do all that it can.
         .by_subsumption();
     let two_clients = write(3).client([Get('x')]).limit(terms(1));
-    table.holds(
-        "two-clients",
-        two_clients.limit(|limits| limits.heartbeats = true),
-    );
-    table.holds("alone", write_and_read(1).limit(terms(3)).crashes(2));
-    table
-        .holds(
-            "crash-and-new-leader",
-            write_and_read(3).limit(terms(2)).crashes(1),
-        )
-        .with(replacing_a_crashed_leader)
-        .by_subsumption();
+    table.holds("two-clients", two_clients.limit(heartbeats));
+    let alone = write_and_read(1).limit(terms(3)).limit(heartbeats);
+    table.holds("alone", alone.crashes(2));
     table
         .holds("three-terms", write_and_read(3).limit(terms(3)))
         .by_subsumption();
     table
         .holds("four-servers", write(4).limit(terms(2)))
         .by_subsumption();
+    let five = write(5).limit(terms(1)).limit(heartbeats);
     table
-        .holds("five-servers", write(5).limit(terms(1)).crashes(1))
+        .holds("five-servers", five.crashes(1))
         .by_subsumption();
 
     figure_8::models(suite);

@@ -41,7 +41,7 @@ type Of<'a, T> = (NodeId, &'a T);
 
 /// The model of a row, with all properties that every model has.
 pub(super) fn model(bounds: &BoundsOf<Raft, Limits>) -> Model {
-    let model = limited(bounds.model_of(Raft::default()), bounds.limits)
+    let model = limited(bounds.model_of(Raft::default()), bounds)
         .state_view(state_view::draw)
         // Random runs may make these requests in place of the scripts, and use these settings.
         .random_calls(|draw| {
@@ -69,13 +69,17 @@ pub(super) fn model(bounds: &BoundsOf<Raft, Limits>) -> Model {
 }
 
 /// Keeps the search within the limits.
-fn limited(mut model: Model, Limits { terms, heartbeats }: Limits) -> Model {
+fn limited(mut model: Model, bounds: &BoundsOf<Raft, Limits>) -> Model {
+    let Limits { terms, heartbeats } = bounds.limits;
     let mut words = match terms {
         1 => "1 term".to_owned(),
         _ => format!("{terms} terms"),
     };
     if !heartbeats {
         words += "; no heartbeats";
+    }
+    // Without entries, a heartbeat only repeats a message, as the network does anyway.
+    if !heartbeats || bounds.scripts.is_empty() || bounds.nodes == 1 {
         // `never` exempts a kind of step from the check that each kind changes some state.
         model = model.never(kind!(fire Timer::Heartbeat));
     }
