@@ -1,8 +1,8 @@
 //! The models of the chapter's CAP store, `src/papers/src/cap_store.rs`.
 //!
-//! The models whose names begin with `cp` run the consistent mode, and their clients call any node.
-//! Those with `ap` run the available mode, and each of their clients stays at one node.
-//! `write-all` has different levels for gets and for writes.
+//! `from-boot` and the models whose names begin with `cp` run the consistent mode, and their
+//! clients call any node. Those with `ap` run the available mode, and each of their clients stays
+//! at one node. `write-all` has different levels for gets and for writes.
 //!
 //! `properties::consistent` and `properties::available` make a model of the bounds of one row. The
 //! rows are below, in `bugs.rs` and in `trade_offs.rs`.
@@ -101,18 +101,28 @@ fn put_and_delete() -> BoundsOf<Cap, Limits> {
 fn consistent_models(suite: &mut Suite) {
     let mut table = suite.table(consistent).about("consistent");
     let writer = || nodes(3).client([put("A")]);
+    let impatient = || nodes(3).client([put("A"), get()]).limit(timeouts);
+    let isolations = || of_each(3, Partition::Isolate);
 
-    let isolations = of_each(3, Partition::Isolate);
     table
-        .holds("cp", put_and_get().partitions(isolations, 1))
-        .with(situations::reading_a_put_early);
+        .holds(
+            "from-boot",
+            impatient().crashes(1).partitions(isolations(), 1),
+        )
+        .with(situations::serving_without_a_node)
+        .with(situations::writing_back)
+        // A reduction for large models: skip a state if another one can do all that it can.
+        .by_subsumption();
+    table
+        .holds("cp", put_and_get().partitions(isolations(), 1))
+        .with(situations::reading_a_put_early)
+        .for_playground();
     table
         .holds("cp-two-gets", writer().client([get(), get()]))
         .with(situations::writing_back);
     table
         .holds("cp-two-writers", writer().client([put("B"), get()]))
         .with(situations::overlapping_puts)
-        // A reduction for large models: skip a state if another one can do all that it can.
         .by_subsumption();
     let at_home = nodes(3)
         .client_at(N0, [put("A"), get()])
@@ -128,10 +138,7 @@ fn consistent_models(suite: &mut Suite) {
         .with(situations::crashing_in_a_put)
         .with(situations::serving_without_a_node);
     table
-        .holds(
-            "cp-timeouts",
-            nodes(3).client([put("A"), get()]).limit(timeouts),
-        )
+        .holds("cp-timeouts", impatient())
         .with(situations::giving_up_a_put);
     table
         .holds(

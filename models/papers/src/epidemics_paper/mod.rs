@@ -1,7 +1,8 @@
 //! The models of the epidemic algorithms of Demers and others, `src/papers/src/epidemics.rs`.
 //!
 //! `properties::model` makes a model of the bounds of one row. The rows are in `models` below, and
-//! in `bugs.rs`. Each client stays at one site, and no site has two.
+//! in `bugs.rs`. Each client stays at one site, and no site has two. In the first row, rumors and
+//! anti-entropy both run, and a partition may keep a rumor from a site.
 
 mod abstraction;
 mod bugs;
@@ -99,11 +100,20 @@ fn by_pull(model: Model) -> Model {
 
 fn models(suite: &mut Suite) {
     let mut table = suite.table(model);
+    let partitioned = || one_update(3).partitions(Partition::all(3), 1);
+    table
+        .holds("partitions", partitioned())
+        .about("then a partition that lasts")
+        .with(converging_despite_partitions)
+        .with(missing_a_cut_off_site)
+        // A reduction for large models: skip a state if another one can do all that it can.
+        .by_subsumption();
     table
         .holds("rumors", one_update(3))
         .about("rumors alone, which may leave a residue")
         .with(by_rumors)
-        .with(leaving_a_residue);
+        .with(leaving_a_residue)
+        .for_playground();
     table
         .holds("push", one_update(3))
         .about("no rumors, and only the sites that have the update begin anti-entropy")
@@ -119,7 +129,6 @@ fn models(suite: &mut Suite) {
         )
         .with(losing_a_rumor_in_a_crash);
 
-    // A reduction for large models: skip a state if another one can do all that it can.
     table
         .holds("death-certificate", deletion())
         .by_subsumption();
@@ -138,13 +147,6 @@ fn models(suite: &mut Suite) {
     table
         .holds("parts", parts().crashes(1))
         .about("a message holds one entry, so anti-entropy pushes the keys in parts")
-        .by_subsumption();
-    let partitioned = || one_update(3).partitions(Partition::all(3), 1);
-    table
-        .holds("partitions", partitioned())
-        .about("then a partition that lasts")
-        .with(converging_despite_partitions)
-        .with(missing_a_cut_off_site)
         .by_subsumption();
     let race = partitioned().client_at(N2, [read("x"), delete("x")]);
     table.holds("three-sites", race.crashes(1)).by_subsumption();

@@ -5,7 +5,7 @@
 //! down. Its network may always lose, repeat and reorder messages.
 //!
 //! `properties::model` makes a model of the bounds of one row. The rows are in `models` below, and
-//! in `bugs.rs`.
+//! in `bugs.rs`. In the first, two proposers compete, time out and try again.
 
 mod abstraction;
 mod bugs;
@@ -19,7 +19,9 @@ use quorate_papers::paxos::Call::Propose;
 use quorate_papers::paxos::{Paxos, Value};
 
 pub use abstraction::SPECIFICATION;
-use properties::{finishing_for_a_crashed_proposer, model, serving_despite_partitions};
+use properties::{
+    finishing_for_a_crashed_proposer, keeping_a_chosen_value, model, serving_despite_partitions,
+};
 
 /// Paxos as in the paper, with its models and seeded bugs.
 pub fn protocol() -> Suite {
@@ -55,7 +57,14 @@ fn models(suite: &mut Suite) {
     let one_value = |count| proposing(count, &['A']).limit(rounds(2));
     let two_values = |count| proposing(count, &['A', 'B']);
 
-    table.holds("one-proposer", one_value(3).crashes(1));
+    table
+        .holds("retry", two_values(3).limit(rounds(2)))
+        .with(keeping_a_chosen_value)
+        // A reduction for large models: skip a state if another one can do all that it can.
+        .by_subsumption();
+    table
+        .holds("one-proposer", one_value(3).crashes(1))
+        .for_playground();
     table.holds("two-proposers", two_values(3));
     table.holds("alone", two_values(1).crashes(2));
     table
@@ -65,10 +74,6 @@ fn models(suite: &mut Suite) {
     table
         .holds("crash", two_values(3).crashes(1))
         .with(finishing_for_a_crashed_proposer)
-        // A reduction for large models: skip a state if another one can do all that it can.
-        .by_subsumption();
-    table
-        .holds("retry", two_values(3).limit(rounds(2)))
         .by_subsumption();
     table
         .holds("three-proposers", proposing(3, &['A', 'B', 'C']))

@@ -59,6 +59,19 @@ fn learned(process: &NodeState<MachineOf<Paxos>>) -> Option<Value> {
     Some(value)
 }
 
+/// Requires two proposers to learn a value, each from a proposal of its own in another round.
+pub(super) fn keeping_a_chosen_value(model: Model) -> Model {
+    let name = "a value is chosen, and another proposer gets it chosen again in a later round";
+    model.sometimes(of_nodes(name), |processes| {
+        let own_rounds = processes.running().filter_map(|(id, process)| {
+            let number = process.durable.accepted?.number;
+            let has_learned = matches!(process.volatile.phase, Phase::Learned(_));
+            (has_learned && number.proposer == id).then_some(number.round)
+        });
+        own_rounds.collect::<BTreeSet<_>>().len() > 1
+    })
+}
+
 /// Requires the typical effect of a crash.
 pub(super) fn finishing_for_a_crashed_proposer(model: Model) -> Model {
     let name = "a proposer crashes, and another gets its value chosen";

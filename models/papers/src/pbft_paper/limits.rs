@@ -69,16 +69,16 @@ impl Limits {
             Votes::AnyTime => "",
             Votes::WhenAwaited => "; a prepare or commit arrives only while it is awaited",
         };
-        let timeouts = match self.timeouts {
-            Timeouts::OfProtocol => "",
-            Timeouts::AtWill => {
+        let (repeats, timeouts) = match self.timeouts {
+            Timeouts::OfProtocol => ("no new-view message is sent twice", ""),
+            Timeouts::AtWill => (
+                "no view-change or new-view message is sent twice",
                 "; replicas time out at any moment instead of waiting for requests, and only a \
-                 primary receives requests and view-change messages"
-            }
+                 primary receives requests and view-change messages",
+            ),
         };
         format!(
-            "views end at {} and sequence numbers at {}; no view-change or new-view message is \
-             sent twice{votes}{timeouts}",
+            "views end at {} and sequence numbers at {}; {repeats}{votes}{timeouts}",
             self.last_view, self.last_sequence
         )
     }

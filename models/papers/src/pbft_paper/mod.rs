@@ -6,7 +6,7 @@
 //!
 //! A function in `scenarios.rs` makes a model of the bounds of one row. It says which replica is
 //! Byzantine, and the checker derives that replica's messages from their type (`byzantine.rs`). The
-//! rows are below, and in `bugs.rs`.
+//! rows are below, and in `bugs.rs`. In the first, the protocol's own timers change the view.
 
 use std::convert::identity;
 
@@ -37,6 +37,7 @@ use properties::{equivocating, serving};
 pub fn protocol() -> Suite {
     let summary = "PBFT as in the paper of 1999: the normal case and the view change, in one file";
     let mut suite = Suite::named("pbft_paper", summary).source("src/papers/src/pbft.rs");
+    from_boot(&mut suite);
     normal_case(&mut suite);
     view_changes(&mut suite);
     liveness(&mut suite);
@@ -76,6 +77,20 @@ fn two_writes_and_a_read() -> BoundsOf<Pbft, Limits> {
     client.limit(last_sequence(4))
 }
 
+/// The replica `client` makes one request, and the protocol's own timeouts may end the first view.
+fn timed(client: NodeId) -> BoundsOf<Pbft, Limits> {
+    request_of(client).limit(last_view(1)).limit(own_timeouts)
+}
+
+fn from_boot(suite: &mut Suite) {
+    suite
+        .table(scenarios::silent_backup)
+        .holds("from-boot", timed(N2))
+        .about("a backup is silent, and the others may change the view at any stage")
+        // A reduction for large models: skip a state if another one can do all that it can.
+        .by_subsumption();
+}
+
 fn normal_case(suite: &mut Suite) {
     let about = "the primary proposes two rival requests";
     let mut table = suite.table(scenarios::rival_requests).about(about);
@@ -91,7 +106,8 @@ fn normal_case(suite: &mut Suite) {
         .table(scenarios::byzantine_backup)
         .holds("byzantine-backup", request_of(N1))
         .about("a backup sends any votes, and a false reply")
-        .with(lying_to_the_client);
+        .with(lying_to_the_client)
+        .for_playground();
     suite
         .table(scenarios::ordered_twice)
         .holds("ordered-twice", request_of(N1).limit(last_sequence(2)))
@@ -145,7 +161,6 @@ fn view_changes(suite: &mut Suite) {
 }
 
 fn liveness(suite: &mut Suite) {
-    let timed = |client| request_of(client).limit(last_view(1)).limit(own_timeouts);
     suite
         .table(scenarios::silent_primary)
         .holds("silent-primary", timed(N2))

@@ -31,11 +31,7 @@ type Nodes<'a> = [&'a NodeState<MachineOf<Pbft>>];
 /// The model of a row, whose replicas must agree and refine the specification.
 pub(super) fn replicas(bounds: &BoundsOf<Pbft, Limits>) -> Model {
     let limits = bounds.limits;
-    let late = match limits.timeouts {
-        Timeouts::AtWill => "all retransmissions",
-        Timeouts::OfProtocol => "retransmissions of view changes",
-    };
-    bounds
+    let model = bounds
         .model_of(Pbft::default())
         // In some models the only client is Byzantine. The others get these from `answering`.
         .except(RETURNS)
@@ -48,14 +44,16 @@ pub(super) fn replicas(bounds: &BoundsOf<Pbft, Limits>) -> Model {
             member.protocol.window = 1 + rng.below(4);
             member.protocol.doublings_max = rng.any_of(&[0, 1, 2]);
         })
-        .fires_only_in_fair_suffix(late, move |timer| match timer {
-            Timer::Retransmit => limits.timeouts == Timeouts::AtWill,
-            Timer::RepeatViewChange => true,
-            Timer::Suspect(_) => false,
-        })
         .drop_obsolete(|_, _| true, move |sent, to| limits.is_obsolete(sent, to))
         .always_between(AGREEMENT, executed, agree)
-        .refines(refinement())
+        .refines(refinement());
+    match limits.timeouts {
+        Timeouts::AtWill => model.fires_only_in_fair_suffix("all retransmissions", |timer| {
+            !matches!(timer, Timer::Suspect(_))
+        }),
+        // This timer fires, but changes no state: it only repeats a message, as the network does.
+        Timeouts::OfProtocol => model.never(kind!(fire Timer::RepeatViewChange)),
+    }
 }
 
 /// Adds the properties that clients observe: each request returns, once, and the results are
@@ -154,9 +152,10 @@ pub(super) fn carrying_over(model: Model) -> Model {
                 .prepared
                 .get(&1)
                 .map(|certificate| certificate.pre_prepare.value.0.view);
-            !one.executed.is_empty()
-                && is_committed(other)
-                && prepared_in.is_some_and(|view| view < other.view)
+            // A replica's log has only the entries of its present view.
+            let is_earlier = prepared_in.is_some_and(|view| view < other.view)
+                || one.view == other.view && !is_committed(one);
+            !one.executed.is_empty() && is_committed(other) && is_earlier
         })
     })
 }

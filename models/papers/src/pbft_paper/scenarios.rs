@@ -308,6 +308,12 @@ pub(super) fn two_certificates(
         .never(CALLS)
 }
 
+/// The correct replicas may suspect a correct primary at any stage of a request. A backup is
+/// silent, so every quorum needs all of them.
+pub(super) fn silent_backup(bounds: &BoundsOf<Pbft, Limits>) -> Model {
+    silent(carrying_over(answering(replicas(bounds))), N3)
+}
+
 /// The backups must replace a primary that sends nothing.
 pub(super) fn silent_primary(bounds: &BoundsOf<Pbft, Limits>) -> Model {
     silent(answering(replicas(bounds)), N0)

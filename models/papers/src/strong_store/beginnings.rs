@@ -59,6 +59,8 @@ pub(super) fn after_lost_versions(model: Model) -> Model {
     abandoning_swaps(model)
         .begins_after(words, &steps.concat())
         .never(kind!(fire Timer::Election))
+        // Every node already follows the last term.
+        .never(kind!(deliver Message::Heartbeat))
 }
 
 /// Two deposed leaders hold conflicting records, and a query of the third leader may find either.

@@ -4,7 +4,8 @@
 //! `strong-store.spec`, and that requests return once faults end, even if a minority stays down.
 //!
 //! `properties::model` makes a model of the bounds of one row. The rows are below, and in
-//! `bugs.rs`. A row may choose one of the `beginnings`.
+//! `bugs.rs`. The first begins at boot, and lets every timer fire. The others may choose one of the
+//! `beginnings`.
 
 mod abstraction;
 mod beginnings;
@@ -121,6 +122,14 @@ fn rival_records() -> BoundsOf<Store, Limits> {
 
 fn models(suite: &mut Suite) {
     let mut table = suite.table(model);
+    let impatient = two_terms(3).client([put("A"), get()]).limit(timeouts);
+    table
+        .holds("from-boot", impatient)
+        .with(leaderless)
+        .with(situations::changing_leaders)
+        .with(situations::keeping_a_commit)
+        // A reduction for large models: skip a state if another one can do all that it can.
+        .by_subsumption();
     table
         .holds("new-leader", put_and_get())
         .about("the put has reached a leader, which may be replaced")
@@ -128,7 +137,8 @@ fn models(suite: &mut Suite) {
         .with(situations::changing_leaders);
     table
         .holds("put-then-get", two_terms(3).client([put("A"), get()]))
-        .with(leaderless);
+        .with(leaderless)
+        .for_playground();
     table
         .holds("two-swaps", two_swaps())
         .about("the first swap has reached a leader, which may be replaced")
@@ -179,7 +189,6 @@ fn models(suite: &mut Suite) {
         .holds("crash-and-new-leader", put_and_get().crashes(1))
         .with(leaderless)
         .with(situations::replacing_a_crashed_leader)
-        // A reduction for large models: skip a state if another one can do all that it can.
         .by_subsumption();
 }
 

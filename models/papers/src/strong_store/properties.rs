@@ -77,7 +77,7 @@ pub(super) fn model(bounds: &BoundsOf<Store, Limits>) -> Model {
 
 /// Keeps the search within the limits.
 fn limited(mut model: Model, Limits { terms, timeouts }: Limits) -> Model {
-    let mut words = format!("terms end at {terms}; no heartbeat is repeated");
+    let mut words = format!("terms end at {terms}");
     if !timeouts {
         words += "; no call times out";
         model = model.never(kind!(fire Timer::GiveUp));
@@ -85,10 +85,10 @@ fn limited(mut model: Model, Limits { terms, timeouts }: Limits) -> Model {
     model
         .timers_fire_if(&words, move |state, timer| match timer {
             Timer::Election => state.durable.term < terms,
-            // The network repeats messages anyway.
-            Timer::Heartbeat => false,
+            Timer::Heartbeat => true,
             Timer::GiveUp(_) => timeouts,
         })
+        // This timer fires, but changes no state: it only repeats messages, as the network does.
         .never(kind!(fire Timer::Heartbeat))
 }
 

@@ -37,6 +37,15 @@ pub(super) fn replacing_a_crashed_leader(model: Model) -> Model {
     })
 }
 
+pub(super) fn keeping_a_commit(model: Model) -> Model {
+    let name = "a write is committed, and the next leader commits it again";
+    model.sometimes(name, |state| {
+        let all = || records(state).map(|(_, _, record)| record);
+        let committed = || all().filter(|record| record.is_committed);
+        committed().any(|old| committed().any(|new| old.term < new.term && old.value == new.value))
+    })
+}
+
 pub(super) fn crashing_a_majority(model: Model) -> Model {
     model.sometimes("all nodes that have a committed write crash", |state| {
         crashed(state).any(|(_, disk)| has_commit(disk))
