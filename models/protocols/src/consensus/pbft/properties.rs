@@ -63,22 +63,19 @@ pub(super) const REPLACED: &str = "another batch is prepared in a later view";
 
 pub(super) type Nodes<'a> = [&'a NodeState<Variant<Replica>>];
 
-/// The condition of [`ONE_STATE`].
-pub(super) fn have_one_state(nodes: &Nodes<'_>) -> Result<(), Evidence> {
-    let services = || nodes.durable_states().map(|(id, disk)| (id, &disk.service));
-    for (one, first) in services() {
-        for (other, second) in services().filter(|(other, _)| one < *other) {
-            require!(
-                first.executed != second.executed || first == second,
-                "{one} and {other} have both executed up to {:?}, but {one} has {}, and {other} \
-                 has {}.",
-                first.executed,
-                differing_part(first, second),
-                differing_part(second, first)
-            )?;
-        }
-    }
-    Ok(())
+/// The condition of [`ONE_STATE`]. It compares any two moments, since replicas seldom stand at one
+/// sequence number at once.
+pub(super) fn have_one_state(
+    (one, first): (NodeId, &Service),
+    (other, second): (NodeId, &Service),
+) -> Result<(), Evidence> {
+    require!(
+        first.executed != second.executed || first == second,
+        "{one} and {other} have both executed up to {:?}, but {one} has {}, and {other} has {}.",
+        first.executed,
+        differing_part(first, second),
+        differing_part(second, first)
+    )
 }
 
 fn differing_part(service: &Service, other: &Service) -> String {

@@ -104,7 +104,11 @@ pub(super) fn with_safety(mut model: Model, window: u64) -> Model {
         });
     }
     model
-        .always(of_nodes(ONE_STATE), have_one_state)
+        .always_between(
+            ONE_STATE,
+            |node| Some(node.durable()?.service.clone()),
+            have_one_state,
+        )
         .always(of_nodes(BOUNDED), move |nodes| is_bounded(nodes, window))
 }
 

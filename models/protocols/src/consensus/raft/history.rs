@@ -62,6 +62,13 @@ impl History {
         Some(store)
     }
 
+    /// The position of each committed entry, with the lowest term in which it was known as such.
+    pub(super) fn commits(&self) -> impl Iterator<Item = (Position, Term)> {
+        let entries = (1..).map(Index).zip(&self.committed);
+        entries
+            .map(|(index, (Entry { term, .. }, since))| (Position { term: *term, index }, *since))
+    }
+
     /// The committed memberships.
     pub(super) fn memberships(&self) -> impl Iterator<Item = Membership> {
         let commands = self.committed.iter().map(|(entry, _)| &entry.command);

@@ -20,7 +20,7 @@ pub(super) const LEADER_APPEND_ONLY: Property = Property {
 };
 pub(super) const SURVIVES: Property = Property {
     name: "committed entries survive",
-    meaning: "A majority of disks has every entry that a running node knows to be committed.",
+    meaning: "A majority of disks has every entry that any node has known to be committed.",
 };
 pub(super) const MATCH_INDEX: Property = Property {
     name: "match index is sound",
@@ -103,9 +103,15 @@ pub(super) fn with_safety<M: HasRaft, G: HasHistory<M>>(
     let completeness = LEADER_COMPLETENESS
         .means("An entry committed in a term is in the log of every leader of a later term.");
     with_safety_of_events(model)
-        .always(of_nodes(LOG_MATCHING), log_matching)
+        .always_between(
+            LOG_MATCHING,
+            |node| Some(node.durable()?.log.clone()),
+            log_matching,
+        )
         .always(of_nodes(MATCH_INDEX), match_index_is_sound)
-        .always(of_nodes(SURVIVES), move |nodes| survives(nodes, first))
+        .always(SURVIVES, move |state| {
+            survives(state, running(state), first)
+        })
         .always(LEADER_APPEND_ONLY, leader_append_only)
         .always(completeness, leader_completeness)
 }
@@ -176,14 +182,6 @@ pub(super) fn up<'a, M: Machine>(
     all.filter_map(|(id, node)| Some((id, node.up()?)))
 }
 
-/// The disks with the ids of their nodes, for a condition [`of_nodes`].
-pub(super) fn disks<'a, M: Machine>(
-    nodes: &[&'a NodeState<M>],
-) -> impl Iterator<Item = (NodeId, &'a M::Durable)> {
-    let all = (0..).map(NodeId).zip(nodes);
-    all.filter_map(|(id, node)| Some((id, node.durable()?)))
-}
-
 fn every_pair<T>(
     items: &[T],
     condition: impl Fn(&T, &T) -> Result<(), Evidence>,
@@ -202,25 +200,27 @@ pub(super) fn two_leaders<M: HasRaft, G: Ghost<M>>(snapshot: &Snapshot<'_, M, G>
         > 1
 }
 
-fn log_matching<M: HasRaft>(nodes: &[&NodeState<M>]) -> Result<(), Evidence> {
-    let logs: Vec<_> = disks(nodes).map(|(id, disk)| (id, &disk.log)).collect();
-    every_pair(&logs, |(one, ours), (other, theirs)| {
-        let last = ours.last().index.min(theirs.last().index);
-        let base = ours.base().index.max(theirs.base().index);
-        let mut are_equal = ours.position(base) == theirs.position(base);
-        // Compare from the front. Once the logs differ, they must not agree on the term of any
-        // later index.
-        for index in (base.0 + 1..=last.0).map(Index) {
-            let is_shared = ours.position(index) == theirs.position(index);
-            require!(
-                !is_shared || (are_equal && ours.get(index) == theirs.get(index)),
-                "The entries of {one} and {other} at index {index:?} have the same term, but \
-                 their logs differ up to there: {one} has {ours:?}, and {other} has {theirs:?}."
-            )?;
-            are_equal &= is_shared;
-        }
-        Ok(())
-    })
+fn log_matching(
+    (one, ours): (NodeId, &Log),
+    (other, theirs): (NodeId, &Log),
+) -> Result<(), Evidence> {
+    let base = ours.base().index.max(theirs.base().index);
+    let mut are_equal = ours.position(base) == theirs.position(base);
+    // Compare from the front. Once the logs differ, they must not agree on the term of any later
+    // index.
+    for index in (base.0 + 1..).map(Index) {
+        let Some((our, their)) = ours.get(index).zip(theirs.get(index)) else {
+            break;
+        };
+        let is_shared = our.term == their.term;
+        require!(
+            !is_shared || (are_equal && our == their),
+            "The entries of {one} and {other} at index {index:?} have the same term, but their \
+             logs differ up to there: {one} has {ours:?}, and {other} has {theirs:?}."
+        )?;
+        are_equal &= is_shared;
+    }
+    Ok(())
 }
 
 fn match_index_is_sound<M: HasRaft>(nodes: &[&NodeState<M>]) -> Result<(), Evidence> {
@@ -257,39 +257,53 @@ fn has(durable: &Durable, position: Position) -> bool {
     position.index < durable.log.base().index || durable.log.contains(position)
 }
 
-fn survives<M: HasRaft>(nodes: &[&NodeState<M>], first: NodeSet) -> Result<(), Evidence> {
-    up(nodes).try_for_each(|(id, state)| {
-        let (durable, volatile) = (&state.durable, M::raft(&state.volatile));
-        on_quorum(
-            nodes,
-            first,
-            &Running {
-                id,
-                durable,
-                volatile,
-            },
-        )
-    })
+/// The condition of [`SURVIVES`]. `first` is the initial membership.
+pub(super) fn survives<'a, M: Machine<Durable = Durable>, G: Ghost<M> + AsRef<History>>(
+    snapshot: &Snapshot<'_, M, G>,
+    running: impl Iterator<Item = Running<'a>>,
+    first: NodeSet,
+) -> Result<(), Evidence> {
+    for node in running {
+        let (id, log, commit) = (node.id, &node.durable.log, node.volatile.commit);
+        let Some(position) = log.position(commit) else {
+            let sentence = format!("{id} has committed index {commit:?}, but its log is {log:?}.");
+            return Err(sentence.into());
+        };
+        let changed = log.members_at(commit).or(node.durable.snapshot.members);
+        let members = changed.map_or(Membership::of(first), |current| current.membership);
+        on_quorum(snapshot, &id, position, members)?;
+    }
+    last_commit_survives(snapshot, first)
 }
 
-/// The entry at the commit index of `node` is on the disks of a quorum of the membership in force
-/// at that index. `first` is the initial membership.
-pub(super) fn on_quorum<M: Machine<Durable = Durable>>(
-    nodes: &[&NodeState<M>],
+/// The last entry that was ever committed is on a quorum of disks. A crash makes a node forget its
+/// commit index, so only the history may know of that entry.
+pub(super) fn last_commit_survives<M: Machine<Durable = Durable>, G: Ghost<M> + AsRef<History>>(
+    snapshot: &Snapshot<'_, M, G>,
     first: NodeSet,
-    node: &Running<'_>,
 ) -> Result<(), Evidence> {
-    let (id, log, commit) = (node.id, &node.durable.log, node.volatile.commit);
-    let Some(position) = log.position(commit) else {
-        return Err(format!("{id} has committed index {commit:?}, but its log is {log:?}.").into());
+    let history = snapshot.ghost.as_ref();
+    let Some((position, _)) = history.commits().last() else {
+        return Ok(());
     };
-    let holders = disks(nodes).filter(|(_, disk)| has(disk, position));
+    let members = history.memberships().last();
+    let members = members.unwrap_or(Membership::of(first));
+    on_quorum(snapshot, &"A node", position, members)
+}
+
+/// The entry that `who` has committed is on the disks of a quorum of the `members`.
+fn on_quorum<M: Machine<Durable = Durable>, G: Ghost<M>>(
+    snapshot: &Snapshot<'_, M, G>,
+    who: &dyn fmt::Display,
+    position: Position,
+    members: Membership,
+) -> Result<(), Evidence> {
+    let disks = snapshot.durable_states();
+    let holders = disks.filter(|(_, disk)| has(disk, position));
     let holders: NodeSet = holders.map(|(id, _)| id).collect();
-    let changed = log.members_at(commit).or(node.durable.snapshot.members);
-    let members = changed.map_or(Membership::of(first), |current| current.membership);
     require!(
         members.is_quorum(holders),
-        "{id} has committed the entry {position:?}, but only the disks of {holders} have it, \
+        "{who} has committed the entry {position:?}, but only the disks of {holders} have it, \
          which are no majority of the {members:?}."
     )
 }
@@ -319,14 +333,30 @@ fn leader_append_only<M: HasRaft, G: HasHistory<M>>(
 fn leader_completeness<M: HasRaft, G: HasHistory<M>>(
     snapshot: &Snapshot<'_, M, G>,
 ) -> Result<(), Evidence> {
+    let history = snapshot.ghost.as_ref();
     for Running { id, durable, .. } in running(snapshot).filter(|node| is_leader(node.volatile)) {
-        for (index, (entry, since)) in (1..).map(Index).zip(&snapshot.ghost.as_ref().committed) {
+        for (index, (entry, since)) in (1..).map(Index).zip(&history.committed) {
             let term = entry.term;
             require!(
                 durable.term < *since || has(durable, Position { term, index }),
                 "{id} leads {:?} without the entry {entry:?} at index {index:?}, which was \
                  committed in {since:?}.",
                 durable.term
+            )?;
+        }
+    }
+    // A leader may have crashed or stepped down before an earlier term commits the entry. The end
+    // of its log is enough to tell: if that is late enough, and the entry is missing all the same,
+    // then the leader who created that end has lacked the entry too.
+    for (position, since) in history.commits() {
+        for TermLeader {
+            term, node, last, ..
+        } in &history.leaders
+        {
+            require!(
+                *term <= since || position <= *last,
+                "{node} was elected for {term:?} with a log that ended at {last:?}, and so without \
+                 the entry {position:?}, which was committed in {since:?}."
             )?;
         }
     }

@@ -28,7 +28,7 @@ use super::clients::Op::Put;
 use super::clients::{each_script, is_new_reply};
 use super::history::History;
 use super::model::{COMMITTED, recovering};
-use super::properties::{Running, SURVIVES, has_converged, on_quorum, up, with_safety_of_events};
+use super::properties::{Running, SURVIVES, has_converged, survives, with_safety_of_events};
 use super::state_view::of_member_with_disk;
 use crate::common::prelude::*;
 
@@ -244,12 +244,6 @@ impl WriteBehindVolatile {
     }
 }
 
-/// Every entry that a running node knows to be committed is on a majority of disks. Copies that are
-/// only in memory do not count.
-fn survives(nodes: &[&NodeState<WriteBehind>], first: NodeSet) -> Result<(), Evidence> {
-    up(nodes).try_for_each(|(id, state)| on_quorum(nodes, first, &state.volatile.of(id)))
-}
-
 /// A model in which the last member writes behind. Only that member needs to crash, since a lagging
 /// disk matters only in a crash.
 fn model(early: Early, bounds: &RaftBounds) -> ClusterModel<WriteBehind, History> {
@@ -280,7 +274,11 @@ fn model(early: Early, bounds: &RaftBounds) -> ClusterModel<WriteBehind, History
         is_new_reply,
     );
     with_safety_of_events(model)
-        .always(of_nodes(SURVIVES), move |nodes| survives(nodes, all))
+        // Copies that are only in memory do not count.
+        .always(SURVIVES, move |state| {
+            let running = state.running().map(|(id, node)| node.volatile.of(id));
+            survives(state, running, all)
+        })
         .sometimes(observed(COMMITTED), |seen| !seen.ghost.committed.is_empty())
         .sometimes(LAGS, |snapshot| {
             let mut running = snapshot.running();

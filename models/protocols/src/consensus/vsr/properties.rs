@@ -1,5 +1,7 @@
 //! The properties of Viewstamped Replication, and the model that has them.
 
+use std::cmp::Ordering;
+
 use quorate_checker::calls::{Calls, MachineOf, RETURNS};
 use quorate_checker::model::Draw;
 use quorate_machine::encoding::encode_unchecked;
@@ -58,7 +60,9 @@ pub(super) fn model(bounds: &VsrBounds) -> Model {
         .linearizable(|store, operation| operation.execute(store))
         // Refinement implies this, but stops at the first wrong step. This property lets the trace
         // of a seeded bug go on until an operation is lost, in a model with one client request.
-        .always(of_nodes(SURVIVE), survive)
+        .always_between(SURVIVE, Progress::of, move |earlier, later| {
+            survive(earlier, later, all)
+        })
         .refines(abstraction::refinement())
         .except(RETURNS);
     let has_limit = |replica: &Replica| replica.machine().protocol.message_bytes_max.is_some();
@@ -213,23 +217,75 @@ fn volatile_states<'a>(
         .filter_map(|(id, node)| Some((id, &node.up()?.volatile)))
 }
 
-fn survive(nodes: &[&NodeState<Replica>]) -> Result<(), Evidence> {
-    let primaries = volatile_states(nodes)
-        .filter(|(id, one)| one.is_normal_in(one.view) && one.view % nodes.len() as u64 == id.0);
-    for (id, Volatile { view, log, .. }) in primaries {
-        for (other, theirs) in volatile_states(nodes).filter(|(_, one)| one.last_normal <= *view) {
-            let shared = log.requests.shared_prefix(&theirs.log.requests);
-            require!(
-                shared >= theirs.log.commit,
-                "{other} has executed operation {}. Its log has {} there, and that of {id}, the \
-                 primary of view {view}, has {}.",
-                shared + 1,
-                entry(&theirs.log, shared),
-                entry(log, shared)
-            )?;
-        }
+/// The log of a running replica at one moment.
+#[derive(PartialEq)]
+struct Progress {
+    /// The latest view in which the status was normal.
+    view: u64,
+    is_normal: bool,
+    log: Log,
+}
+
+impl Progress {
+    fn of(node: &NodeState<Replica>) -> Option<Self> {
+        let replica = &node.up()?.volatile;
+        let is_normal = replica.is_normal_in(replica.view);
+        (is_normal || replica.log.commit > 0).then(|| Self {
+            view: if is_normal {
+                replica.view
+            } else {
+                replica.last_normal
+            },
+            is_normal,
+            log: replica.log.clone(),
+        })
     }
-    Ok(())
+}
+
+fn survive(
+    earlier: (NodeId, &Progress),
+    later: (NodeId, &Progress),
+    all: NodeSet,
+) -> Result<(), Evidence> {
+    let leads =
+        |(id, one): (NodeId, &Progress)| one.is_normal && one.view % all.len() as u64 == id.0;
+    let (first, second) = (earlier.1, later.1);
+    if leads(later) && first.view <= second.view {
+        has_operations(later, earlier, first.log.commit)?;
+    }
+    if !leads(earlier) {
+        return Ok(());
+    }
+    match second.view.cmp(&first.view) {
+        Ordering::Less => has_operations(earlier, later, second.log.commit),
+        // The primary may have appended further operations in between.
+        Ordering::Equal => has_operations(
+            earlier,
+            later,
+            second.log.commit.min(first.log.requests.len()),
+        ),
+        Ordering::Greater => Ok(()),
+    }
+}
+
+/// The log of the primary `id` has the first `count` operations that `other` has executed.
+fn has_operations(
+    (id, Progress { view, log, .. }): (NodeId, &Progress),
+    (other, theirs): (NodeId, &Progress),
+    count: usize,
+) -> Result<(), Evidence> {
+    if count == 0 {
+        return Ok(());
+    }
+    let shared = log.requests.shared_prefix(&theirs.log.requests);
+    require!(
+        shared >= count,
+        "{other} has executed operation {}. Its log has {} there, and that of {id}, the primary of \
+         view {view}, has {}.",
+        shared + 1,
+        entry(&theirs.log, shared),
+        entry(log, shared)
+    )
 }
 
 /// The request at an index of a log, in words.

@@ -254,7 +254,7 @@ fn with_effects<M: HasServer, G: HasHistory<M>>(
             });
         }
     }
-    model.always(of_nodes(ONE_ENTRY), has_no_repeated_command)
+    model.always(ONE_ENTRY, has_no_repeated_command)
 }
 
 /// The steps in which n0 is elected, commits its first entry, and obtains a lease from n1.

@@ -12,6 +12,7 @@ use quorate_protocols::consensus::raft::{self, Refusal, Role, Term};
 use quorate_protocols::values::kv::Records;
 
 use super::super::clients::Op::{Get, Increment};
+use super::super::properties::last_commit_survives;
 use super::bounds::{ServerBounds, challenged, checks_quorum, gives_up, servers};
 use super::history::ServerHistory;
 use super::prefixes::{ELECTED, FIRST_COMMIT};
@@ -51,7 +52,8 @@ pub(super) fn elected(bounds: &ServerBounds) -> Model {
         .begins_after(ELECTED, &FIRST_COMMIT)
 }
 
-/// The entry at the commit index of each running member is on the disks of a majority.
+/// A majority of disks has the entry at the commit index of each running member, and the last one
+/// that was ever committed.
 fn is_durable(state: &Seen<'_>, all: NodeSet) -> Result<(), Evidence> {
     state.running().try_for_each(|(id, node)| {
         let commit = node.volatile.raft.commit;
@@ -70,7 +72,8 @@ fn is_durable(state: &Seen<'_>, all: NodeSet) -> Result<(), Evidence> {
             all.majority() <= holders.len(),
             "{id} has committed the entry {position:?}, but only the disks of {holders} have it."
         )
-    })
+    })?;
+    last_commit_survives(state, all)
 }
 
 /// n0 leads three members, and may step down. n1 may then be elected by n0, because n2 only listens

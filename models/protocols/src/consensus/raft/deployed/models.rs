@@ -383,7 +383,7 @@ pub(super) fn forwarded_put() -> ServerBounds {
 
 pub(super) fn for_forwarded_put(model: Model) -> Model {
     with_freed_calls(with_permanent_partitions(model, NodeSet::first(3)))
-        .always(of_nodes(ONE_ENTRY), has_no_repeated_command)
+        .always(ONE_ENTRY, has_no_repeated_command)
         .begins_after(ELECTED, &FIRST_COMMIT)
 }
 

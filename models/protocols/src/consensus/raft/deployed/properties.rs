@@ -9,7 +9,7 @@ use quorate_protocols::consensus::raft::{
 
 use super::super::leases::Timeouts;
 use super::super::properties::{
-    HasHistory, HasRaft, Running, a_leader_committed, committed_store, disks, running,
+    HasHistory, HasRaft, Running, a_leader_committed, committed_store, running,
 };
 use super::Member;
 use crate::common::prelude::*;
@@ -217,12 +217,17 @@ pub(super) fn is_bounded<M: HasServer>(
 }
 
 /// Checks [`ONE_ENTRY`]. The check is valid only in a model in which no client retries.
-pub(super) fn has_no_repeated_command<M: HasServer>(
-    nodes: &[&NodeState<M>],
+pub(super) fn has_no_repeated_command<M: HasServer, G: HasHistory<M>>(
+    snapshot: &Snapshot<'_, M, G>,
 ) -> Result<(), Evidence> {
-    for (id, disk) in disks(nodes) {
+    for (id, disk) in snapshot.durable_states() {
+        // The history has the entries that the log has compacted.
+        let compacted = (0..disk.log.base().index.0).zip(&snapshot.ghost.as_ref().committed);
+        let entries = compacted
+            .map(|(_, (entry, _))| entry)
+            .chain(disk.log.entries());
         let mut seen = BTreeSet::new();
-        for Entry { command, .. } in disk.log.entries() {
+        for Entry { command, .. } in entries {
             require!(
                 *command == Command::NoOp || seen.insert(command),
                 "The log of {id} has {command:?} twice."
