@@ -1,9 +1,10 @@
 //! Models with correct clients, which wait for their replies.
 
 use quorate_checker::model::{Byzantine, Draw};
+use quorate_checker::state::NodeStates as _;
 use quorate_protocols::consensus::pbft::{
-    Batch, Call, Message, Operation, Reads, Request, RequestId, Sequence, Signature, Signed, Timer,
-    View,
+    Batch, Call, Message, Operation, Reads, Request, RequestId, Sequence, Signature, Signed, Stage,
+    Timer, View, ViewStatus,
 };
 
 use super::bounds::Scope;
@@ -35,6 +36,22 @@ pub(super) fn model(bounds: &PbftBounds) -> Model {
 pub(super) fn deployed(bounds: &PbftBounds) -> Model {
     with_clients(bounds, deployed_replica, NodeId(1)).sometimes("the call returns", |now| {
         !now.ghost.0.is_empty() && nobody_waits(now.clients)
+    })
+}
+
+/// Requires that a view change keeps a request which was executed before it.
+pub(super) fn replacing_the_primary(model: Model) -> Model {
+    let name = "a request is executed in the first view, and committed again in the next";
+    model.sometimes(of_nodes(name), |nodes| {
+        let disks = || nodes.durable_states().map(|(_, disk)| disk);
+        // A replica that still waits for the second view can have executed only in the first.
+        disks()
+            .any(|disk| disk.status == ViewStatus::Changing && disk.service.executed > Sequence(0))
+            && disks().any(|disk| {
+                let mut slots = disk.slots.values();
+                (disk.view, disk.status) == (View(1), ViewStatus::Active)
+                    && slots.any(|slot| slot.stage == Stage::Committed)
+            })
     })
 }
 

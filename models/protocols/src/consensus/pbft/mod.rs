@@ -9,6 +9,9 @@
 //! `quorate serve` (the *deployed settings*). There Byzantine replicas also send invalid messages
 //! ([`forgeries`]).
 //!
+//! The first model has the deployed settings and a Byzantine primary. It begins with empty disks,
+//! lets every timer fire, and reaches a view change that keeps an executed request.
+//!
 //! In every model, each step of a correct node must also refine [`SPECIFICATION`].
 //!
 //! A model has a last view, in which nobody suspects the primary, and a few sequence numbers
@@ -51,7 +54,7 @@ pub use symbolic::{Symbolic, empty_view_change, signed};
 
 use crate::common::kv::{CONFLICT, FORGOTTEN};
 use crate::common::prelude::*;
-use clients::{leaving_alone, on_fair_runs, outvoting};
+use clients::{leaving_alone, on_fair_runs, outvoting, replacing_the_primary};
 use fault_effects::leaving_a_replica_behind;
 use limits::{
     Behaviour, checkpoints, expiring_session, first_primary, four, get, increment, isolated,
@@ -66,9 +69,9 @@ type Replica = Pbft<Symbolic>;
 pub fn protocol() -> Suite {
     let summary = "Practical Byzantine fault tolerance: a replicated store with Byzantine replicas";
     let mut suite = Suite::named("pbft", summary).source("src/protocols/src/consensus/pbft.rs");
+    with_one_deployed_request(&mut suite);
     with_byzantine_clients(&mut suite);
     with_correct_clients(&mut suite);
-    with_one_deployed_request(&mut suite);
     bugs::add(&mut suite);
     deployed::add(&mut suite);
     with_fused_steps(&mut suite);
@@ -133,18 +136,19 @@ fn with_correct_clients(suite: &mut Suite) {
 /// Models that follow one request from empty disks to its reply, with a Byzantine primary.
 fn with_one_deployed_request(suite: &mut Suite) {
     let mut table = suite.table(clients::deployed).about("deployed settings");
+    table
+        .holds(
+            "deployed-one-request-votes",
+            first_primary(Behaviour::Votes),
+        )
+        .with(replacing_the_primary)
+        .by_subsumption();
     let inventing = replicas(4, &[0], 1).client([increment()]).limit(|limits| {
         limits.invented = Some(request(NodeId(0), get()));
         limits.false_reply = Some(sum(5));
     });
     table
         .holds("deployed-one-request-one-view", inventing)
-        .by_subsumption();
-    table
-        .holds(
-            "deployed-one-request-votes",
-            first_primary(Behaviour::Votes),
-        )
         .by_subsumption();
     table
         .holds("deployed-one-request", first_primary(Behaviour::All))

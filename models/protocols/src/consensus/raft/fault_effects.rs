@@ -69,6 +69,22 @@ pub(super) fn replacing_a_crashed_leader<M: HasRaft, G: HasHistory<M>>(
     )
 }
 
+/// Requires that a change of the leader keeps a command which was committed before it.
+pub(super) fn inheriting_a_command<M: HasRaft, G: HasHistory<M>>(
+    model: ClusterModel<M, G>,
+) -> ClusterModel<M, G> {
+    let name = "a follower applies a command, and is then elected with it";
+    model.sometimes(name, |state| {
+        // A leader that has no entry of its own term has committed nothing itself.
+        running(state).any(|node| {
+            let last = node.durable.log.last();
+            is_leader(node.volatile)
+                && node.volatile.commit > Index(0)
+                && !has_led(state.ghost.as_ref(), node.id, last.term)
+        })
+    })
+}
+
 pub(super) fn crashing_a_majority<M: HasRaft, G: HasHistory<M>>(
     model: ClusterModel<M, G>,
 ) -> ClusterModel<M, G> {

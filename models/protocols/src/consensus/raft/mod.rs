@@ -4,6 +4,8 @@
 //! below and in `bugs.rs`. Each extension has a file with its models and its seeded bugs, and
 //! `deployed.rs` has all extensions at once.
 //!
+//! The first model begins at boot, with pre-votes and quorum checks, and lets every timer fire.
+//!
 //! Terms are unbounded, so each model has a last term: an election timer that would begin a later
 //! term does not fire. This also bounds the logs, because entries come only from a finite number of
 //! client requests and from one no-op per term. The search is exhaustive within that bound.
@@ -46,8 +48,8 @@ use bounds::{
 };
 use clients::Op::{Get, Increment, Put, Retry};
 use fault_effects::{
-    crashing_a_majority, reading_at_a_deposed_leader, replacing_a_crashed_leader,
-    replacing_a_cut_off_leader, restarting_a_leader,
+    crashing_a_majority, inheriting_a_command, reading_at_a_deposed_leader,
+    replacing_a_crashed_leader, replacing_a_cut_off_leader, restarting_a_leader,
 };
 use history::{ClientHistory, History};
 use model::{
@@ -65,6 +67,7 @@ type Model<G = History> = ClusterModel<Member, G>;
 pub fn protocol() -> Suite {
     let summary = "Raft: a replicated log, and the key-value store that it makes";
     let mut suite = Suite::named("raft", summary).source("src/protocols/src/consensus/raft.rs");
+    from_boot(&mut suite);
     core_models(&mut suite);
     option_models(&mut suite);
     deployed::add_models(&mut suite);
@@ -82,6 +85,17 @@ pub fn protocol() -> Suite {
     leases::add(&mut suite);
     deployed::add_bugs(&mut suite);
     suite.narrated(include_str!("narrations.md"))
+}
+
+/// A model in which the timers of elections, heartbeats and quorum checks all fire at any time.
+/// With no-ops or a crash as well, its search is too large.
+fn from_boot(suite: &mut Suite) {
+    let cluster = two_terms(3).set(pre_votes).set(quorum_checks);
+    suite
+        .table(serving)
+        .holds("from-boot", cluster.client([Put("A")]))
+        .with(|model| inheriting_a_command(without_old_entries(reduced(model))))
+        .by_subsumption();
 }
 
 /// Models with only elections and replication. Their sizes are those that published models of Raft

@@ -1,7 +1,8 @@
 //! The limits that keep a model of Viewstamped Replication finite.
 
+use quorate_checker::calls::MachineOf;
 use quorate_machine::protocol::Member;
-use quorate_protocols::consensus::vsr::{Durable, Timer, Volatile, Vsr};
+use quorate_protocols::consensus::vsr::{Durable, Timer, ViewChanges, Volatile, Vsr};
 
 use super::{Model, VsrBounds};
 use crate::common::prelude::*;
@@ -52,15 +53,28 @@ pub(super) fn apply(mut model: Model, bounds: &VsrBounds) -> Model {
     if no_heartbeats {
         words += ", and none sends heartbeats or resends a message";
         model = model.never(kind!(fire Timer::Resend));
+    } else if model.machines().any(checks_quorum) {
+        words += ", and its primary misses no two quorum checks in a row";
     }
     if last_view == 0 {
         model = model.never(kind!(fire Timer::Timeout));
     }
+    let majority = bounds.all().majority();
+    // Enough missed quorum checks would begin a further view.
+    let would_miss_again = move |replica: &Volatile| {
+        replica.is_normal_in(last_view)
+            && replica.unanswered_heartbeats > 0
+            && replica.following.len() + 1 < majority
+    };
     model.timers_fire_if(&words, move |state, timer| match timer {
-        Timer::Resend => !no_heartbeats,
+        Timer::Resend => !no_heartbeats && !would_miss_again(&state.volatile),
         Timer::Timeout => state.volatile.view < last_view,
         Timer::Stop => true,
     })
+}
+
+fn checks_quorum(replica: &MachineOf<Vsr>) -> bool {
+    replica.machine().protocol.view_changes == ViewChanges::ByMajority
 }
 
 /// Keeps [`Timer::Stop`] set at these replicas. A crash is then a clean stop if it follows that

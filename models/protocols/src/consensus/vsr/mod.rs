@@ -1,6 +1,7 @@
 //! Models, properties and seeded bugs of [`quorate_protocols::consensus::vsr`].
 //!
 //! Viewstamped Replication is checked through the same interface that a user's own protocol uses.
+//! The first model begins at boot, lets every timer fire, and changes its view as the server does.
 
 use quorate_checker::calls::ModelOf;
 use quorate_checker::prefix::{N0, N1, N2};
@@ -22,7 +23,8 @@ use crate::common::prelude::*;
 use limits::{Limits, clean_stops, no_heartbeats, views};
 use prefixes::{after_all_stopped, after_overlap, after_stale_vote};
 use properties::{
-    LOG_BYTES_MAX, PATIENCE, model, replying_after_a_restart, with_lasting_partitions,
+    LOG_BYTES_MAX, PATIENCE, giving_up_a_view, keeping_an_operation, model,
+    replying_after_a_restart, with_lasting_partitions,
 };
 
 type Model = ModelOf<Vsr>;
@@ -100,7 +102,14 @@ fn after_all_calls_and_crashes(model: Model) -> Model {
 fn models(suite: &mut Suite) {
     let mut table = suite.table(model);
     let at_backup = || quiet_views(nodes(3), 0).client_at(N1, increments(2));
-    table.holds("normal", two_clients());
+    table
+        .holds(
+            "from-boot",
+            at_primary(3, 1).limit(views(1)).set(by_majority),
+        )
+        .with(|model| giving_up_a_view(keeping_an_operation(model)))
+        .by_subsumption();
+    table.holds("normal", two_clients()).for_playground();
     table.holds("view-change", at_primary(3, 1).limit(views(1)));
     table
         .holds("two-view-changes", at_primary(3, 1).limit(views(2)))

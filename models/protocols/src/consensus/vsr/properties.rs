@@ -153,6 +153,27 @@ fn with_effects_of_crashes(mut model: Model, bounds: &VsrBounds) -> Model {
     model
 }
 
+/// Requires that a view change keeps an operation which was executed before it.
+pub(super) fn keeping_an_operation(model: Model) -> Model {
+    let name = "an operation is executed by the first primary, and by the next";
+    model.sometimes(of_nodes(name), |nodes| {
+        let has_executed_in = |view| {
+            volatile_states(nodes).any(|(id, replica)| {
+                id.0 == view && replica.last_normal == view && replica.log.commit > 0
+            })
+        };
+        has_executed_in(0) && has_executed_in(1)
+    })
+}
+
+/// Requires that a quorum check fails. Nothing else makes a primary the first to leave its view.
+pub(super) fn giving_up_a_view(model: Model) -> Model {
+    let name = "the first primary hears from no majority, and gives up its view";
+    model.sometimes(of_nodes(name), |nodes| {
+        volatile_states(nodes).all(|(id, replica)| (replica.view > 0) == (id == NodeId(0)))
+    })
+}
+
 /// Requires the typical effect of a crash of a backup whose client makes several requests.
 pub(super) fn replying_after_a_restart(model: Model) -> Model {
     model.sometimes("a client gets a reply after its restart", |state| {
