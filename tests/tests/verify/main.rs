@@ -8,6 +8,8 @@
 //! - The reductions that the models use must pass their soundness checks, and an audit in each
 //!   model.
 //! - The correct code must pass the trace of each seeded bug: see [`twins`].
+//! - No further crash may hide the violation in that trace: see [`crashes`].
+//! - The first model of a protocol has no script and no silent timer: see [`from_boot`].
 //! - A seeded bug names its function, and a property gives evidence: see [`declarations`].
 //! - The plain and the compiled definition of a step must agree: see [`definitions`].
 //! - Each pair of features of full Raft must share a model: see [`deployed`].
@@ -30,10 +32,12 @@
 
 mod chapter;
 mod counts;
+mod crashes;
 mod declarations;
 mod definitions;
 mod deployed;
 mod fault_names;
+mod from_boot;
 mod graft;
 mod headers;
 mod mistakes;
@@ -91,6 +95,7 @@ fn main() -> ExitCode {
     }
     // The following tests read the stored traces, so they cannot run while `BLESS` writes those.
     tests.extend(twins::tests(&registry));
+    tests.extend(crashes::tests(&registry));
     tests.extend(definitions::tests(&registry));
     tests.extend(declarations::tests(&registry));
     let mut first = documents(&registry);
@@ -307,6 +312,11 @@ fn documents(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
     tests.push(trial(
         "documents::every model that is named after a fault requires its effect",
         move || fault_names::require_effects(&shared),
+    ));
+    let shared = Arc::clone(registry);
+    tests.push(trial(
+        "documents::every first model begins at boot, with all timers",
+        move || from_boot::first_models_are_whole(&shared),
     ));
     let shared = Arc::clone(registry);
     tests.push(trial(

@@ -229,7 +229,7 @@ pub(super) const ROWS: &[Row] = &[
             properties: &["no resurrection", "same writes, same state"],
         }],
         checked: Checked {
-            words: "all nodes converge",
+            words: "all nodes converge (only a model of two nodes lets every timer fire)",
             properties: &["convergence"],
         },
     },
@@ -440,7 +440,8 @@ pub(super) const ROWS: &[Row] = &[
             properties: &["one side"],
         }],
         checked: Checked {
-            words: "nodes rejoin after the partition",
+            words: "nodes rejoin after the partition (only models of two nodes let every timer \
+                    fire)",
             properties: &["rejoin"],
         },
     },
@@ -474,7 +475,7 @@ pub(super) const ROWS: &[Row] = &[
         proved: &[],
         checked: Checked {
             words: "one writer for each fencing token, whatever SWIM believes; the service runs \
-                    again after faults",
+                    again after faults (the model in which every timer fires has no write)",
             properties: &["one writer per epoch", "the service runs again"],
         },
     },
@@ -515,7 +516,7 @@ pub(super) const ROWS: &[Row] = &[
         }],
         checked: Checked {
             words: "quorum reads keep their guarantee, Paxos mode stays linearizable, and the \
-                    change ends",
+                    change ends (the model in which every timer fires has two replicas)",
             properties: &["regular", "linearizable", "a change ends"],
         },
     },

@@ -29,8 +29,8 @@ fn errors_of(output: &Output) -> String {
 fn list_has_a_row_for_each_property_model_and_seeded_bug() {
     let listed = printed("list raft_paper", 0);
     for expected in [
-        "Election Safety safety 13 vote-forgotten, counts-old-votes",
-        "elections 1,451 3 0 1 crash 2 terms; no heartbeats",
+        "Election Safety safety 14 vote-forgotten, counts-old-votes",
+        "elections 1,451 3 0 1 crash 2 terms",
         "vote-forgotten 8 ",
     ] {
         assert!(
@@ -119,8 +119,8 @@ fn list_prints_properties_bounds_and_seeded_bugs() {
     let listed = printed("list raft_paper --details", 0);
     let words = listed.split_whitespace().collect::<Vec<_>>().join(" ");
     for expected in [
-        "Checked in 13 models. Violated by vote-forgotten, counts-old-votes.",
-        "elections (1,451 states) 3 nodes, 1 crash; terms = 2 Bounds: 3 nodes and no client;",
+        "Checked in 14 models. Violated by vote-forgotten, counts-old-votes.",
+        "elections (1,451 states) 3 nodes, 1 crash; terms = 2, heartbeats = true Bounds: 3 nodes and no client;",
         "so a server votes again after a restart Violates \"Election Safety\" in 8 steps.",
     ] {
         assert!(words.contains(expected), "{expected}\n{listed}");

@@ -156,7 +156,7 @@ pub(super) fn is_bounded<M: HasServer>(
     let applied = (snapshot + 1..=commit).filter_map(|index| durable.log.get(Index(index)));
     at_most(
         "applied entries after its snapshot",
-        commit.saturating_sub(snapshot) as usize,
+        (snapshot..commit).count(),
         entries as usize - 1,
     )?;
     at_most(
@@ -169,7 +169,7 @@ pub(super) fn is_bounded<M: HasServer>(
     let kept = (1..=snapshot).filter_map(|index| durable.log.get(Index(index)));
     at_most(
         "entries from before its snapshot",
-        snapshot.saturating_sub(durable.log.base().index.0) as usize,
+        (durable.log.base().index.0..snapshot).count(),
         kept_max as usize,
     )?;
     at_most(
