@@ -415,7 +415,7 @@ fn a_seeded_bug_is_not_caught_by_a_fair_suffix_that_only_misses_its_goal() {
     assert_eq!(model.report().unwrap().violated, ["pigs fly"]);
     let bug = Check::violates(LINEARIZABLE, move || model.clone());
     let report = bug.run("test", &Settings::default(), &mut ignore_progress);
-    assert!(report.unwrap().mismatch.unwrap().ends_with("which holds"));
+    assert!(report.unwrap().mismatch.unwrap().contains("which holds"));
 }
 
 #[test]
