@@ -159,3 +159,27 @@ action forget(n: node, i: index, u: term) {
 # The ghosts record the past for the safety property. No action depends on them.
 before decide { if top < i { top := i;  top_term := u } }
 before call { if !called(r) { floor(r) := top } }
+
+# Commands and reads together, as clients see them.
+definition in_log(i: index, c: command) = applied(i, c)
+
+include "linearizable"
+
+immutable relation shows(data, read, result)
+fact cleared(read, index)                 # any state that includes this index may serve the read
+fact saw(read, result)
+ghost relation during(read, data)         # the one copy has had this data since the read was called
+
+safety [reads_are_current] saw(R, V) -> exists D. during(R, D) & shows(D, R, V)
+
+action clear(n: node, r: read, k: round, i: index) {
+    require pending(n, r, k, i) & confirmed(term(n), k)
+    emit cleared(r, i)
+}
+action serve(n: node, r: read, i: index, s: state, v: result) {
+    require cleared(r, i) & image(s) & i < cursor(s) & shows(content(s), r, v)
+    emit saw(r, v)
+}
+
+before call { during(r, now) := true }
+before perform { if !image(t) { during(R, D) := during(R, D) | called(R) & D = content(t) } }

@@ -2,14 +2,15 @@
 //!
 //! The files are in the folder above this one. `NAME.spec` says what a protocol may do, and which
 //! properties it keeps, so a reader has to trust that file. `NAME.proof` has the invariants that
-//! show why the properties hold, and the prover checks all of it.
+//! show why the properties hold, and the prover checks all of it. `linearizable.spec` is only a
+//! part of others, which include it.
 //!
 //! ```
 //! let report = quorate_specs::TWO_PHASE_COMMIT.prove_once().unwrap();
 //! assert_eq!(report.verdict(), quorate_prover::Verdict::Proved);
 //! ```
 
-use quorate_prover::Specification;
+use quorate_prover::{Included, Specification};
 
 macro_rules! embed {
     ($name:literal) => {
@@ -17,6 +18,20 @@ macro_rules! embed {
             $name,
             include_str!(concat!("../", $name, ".spec")),
             include_str!(concat!("../", $name, ".proof")),
+        )
+    };
+    ($name:literal, including $($part:literal),+) => {
+        Specification::including(
+            $name,
+            include_str!(concat!("../", $name, ".spec")),
+            include_str!(concat!("../", $name, ".proof")),
+            const {
+                &[$(Included::new(
+                    $part,
+                    include_str!(concat!("../", $part, ".spec")),
+                    include_str!(concat!("../", $part, ".proof")),
+                )),+]
+            },
         )
     };
 }
@@ -57,12 +72,12 @@ pub static PAXOS_COMMIT: Specification = embed!("paxos-commit");
 /// PBFT with view changes and checkpoints, and the proof of its safety.
 pub static PBFT: Specification = embed!("pbft");
 
+/// PBFT with its sessions and clients, and the proof that ordered requests are linearizable.
+pub static PBFT_LINEARIZABLE: Specification =
+    embed!("pbft-linearizable", including "pbft", "linearizable");
+
 /// PBFT's reads without an order, and the proof that they are fresh.
 pub static PBFT_READS: Specification = embed!("pbft-reads");
-
-/// PBFT's replies to ordered requests, and the proof that each is a result of the agreed order, or
-/// declines the request's id.
-pub static PBFT_REPLIES: Specification = embed!("pbft-replies");
 
 /// Reads and writes at consistency levels, with the proof that R + W > N makes a read fresh by
 /// stamp.
@@ -71,14 +86,20 @@ pub static QUORUMS: Specification = embed!("quorums");
 /// Raft with a fixed set of voters.
 pub static RAFT: Specification = embed!("raft");
 
+/// Raft with changes of the members, sessions and snapshots, and the proof that its commands are
+/// linearizable.
+pub static RAFT_LINEARIZABLE: Specification =
+    embed!("raft-linearizable", including "raft-members", "linearizable");
+
 /// Raft with changes of the members.
 pub static RAFT_MEMBERS: Specification = embed!("raft-members");
 
 /// Raft as its messages show it, by which `conform` judges a running cluster.
 pub static RAFT_MESSAGES: Specification = embed!("raft-messages");
 
-/// Raft with a fixed set of voters, and its reads by `ReadIndex`.
-pub static RAFT_READS: Specification = embed!("raft-reads");
+/// Raft with a fixed set of voters, and the proof that its commands and its reads by `ReadIndex`
+/// are linearizable.
+pub static RAFT_READS: Specification = embed!("raft-reads", including "linearizable");
 
 /// A register on quorums, with the proof of conditions that imply linearizability.
 pub static QUORUM_REGISTER: Specification = embed!("quorum-register");
@@ -104,5 +125,6 @@ pub static TWO_PHASE_COMMIT: Specification = embed!("two-phase-commit");
 /// Vector clocks, with the strong clock condition.
 pub static VECTOR_CLOCK: Specification = embed!("vector-clock");
 
-/// Viewstamped Replication with view changes, state transfer and recovery.
-pub static VSR: Specification = embed!("vsr");
+/// Viewstamped Replication with view changes, state transfer and recovery, and the proof that its
+/// requests are linearizable.
+pub static VSR: Specification = embed!("vsr", including "linearizable");

@@ -6,6 +6,7 @@
 //! `end` can be ahead of its `last`, the last index on disk. A *fact* is what a message or a state
 //! asserts. Once it is true, it stays true, and any node may use it.
 
+pub mod commands;
 pub mod reads;
 
 use std::marker::PhantomData;
@@ -109,9 +110,9 @@ fn members_value(membership: Membership) -> Value {
 
 fn membership_of(value: Value) -> Membership {
     let nodes = |shift: u64| {
-        let all = NodeSet::first(64).iter();
-        all.filter(|node| value >> (shift + node.0) & 1 == 1)
-            .collect()
+        let bits = value >> shift & Value::from(u64::MAX);
+        let candidates = NodeSet::first(bits.bit_width() as usize).iter();
+        candidates.filter(|node| bits >> node.0 & 1 == 1).collect()
     };
     Membership {
         outgoing: nodes(64),

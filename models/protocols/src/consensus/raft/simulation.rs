@@ -14,7 +14,7 @@ use quorate_simulation::{
     Tolerance, ms,
 };
 
-use super::abstraction::{Voters, reads, refinement};
+use super::abstraction::{commands, reads};
 use super::deployed::message_fits;
 use super::stale_acknowledgement;
 use crate::common::prelude::*;
@@ -112,7 +112,7 @@ impl SystemUnderTest for SimulatedRaft {
     }
 
     fn oracle(&self) -> Option<Arc<dyn Oracle<Server>>> {
-        let log = refinement::<Server>(Voters::Changing);
+        let log = commands::refinement::<Server>();
         Some(Arc::new(log.and(reads::refinement().and(AppliesInOrder))))
     }
 

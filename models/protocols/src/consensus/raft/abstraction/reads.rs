@@ -1,5 +1,5 @@
 //! The meaning of heartbeat rounds, reads and replies in the terms of `raft-reads.spec`. Everything
-//! else means what it means for `raft.spec`.
+//! else means what it means for `raft.spec` and `linearizable.spec`.
 //!
 //! A reply does not name the state that it was read from. So each reply to a read is compared with
 //! what the member's store gives, at the indexes that the store passes through in that step.
@@ -7,17 +7,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_checker::refinement::{StateRef, Step};
-use quorate_machine::{CallId, Machine, NodeId};
-use quorate_protocols::consensus::raft::server::{self, Server};
+use quorate_machine::{CallId, NodeId};
 use quorate_protocols::consensus::raft::{
-    Application as _, Call, Event, Index, Leader, Membership, Message, Raft, Reads, Reply, Role,
-    Term, Volatile,
+    Application as _, Call, Event, Index, Membership, Message, Reads, Reply, Term,
 };
 use quorate_prover::{Abstraction, Quorum, Refinement, Suggestions, Trusted, Value, View, hashed};
 
-use super::{HasRaft, READ_INDEX, RaftAbstraction, Voters};
+use super::commands::{CommandsAbstraction, HasCalls, call_with, leader_of, replies};
+use super::{HasRaft, READ_INDEX, Voters};
+use crate::consensus::sequential::trusting_a_trail;
 
-/// Returns the refinement check for the reads of [`Raft`], or of the [`Server`] that contains it.
+/// Returns the refinement check for the log, the commands and the reads of a member.
 ///
 /// The check skips the steps that [`READ_INDEX`] does not describe: those of a member that reads
 /// under leases, or that has other voters than the initial ones.
@@ -36,35 +36,18 @@ fn is_described<M: HasCalls>(step: &Step<'_, M>) -> bool {
     raft.reads == Reads::ReadIndex && running.all(|state| is_first(state.members.membership))
 }
 
-/// A member that takes Raft's client requests.
-pub trait HasCalls: HasRaft + Machine<Call = Call> {
-    /// The client request with this id, if the member keeps it in order to forward it to the
-    /// leader.
-    fn kept_call(volatile: &Self::Volatile, call_id: CallId) -> Option<&Self::Call>;
-}
-
-impl HasCalls for Raft {
-    fn kept_call(_: &Volatile, _: CallId) -> Option<&Call> {
-        None
-    }
-}
-
-impl HasCalls for Server {
-    fn kept_call(volatile: &server::Volatile, call_id: CallId) -> Option<&server::Call> {
-        volatile.pending.get(&call_id).map(|(call, _)| call)
-    }
-}
-
 /// The abstraction of one step of one member.
 #[derive(Debug, Hash)]
 pub struct ReadsAbstraction<M> {
-    raft: RaftAbstraction<M>,
+    raft: CommandsAbstraction<M>,
     /// The client requests that the step answers, unless they are known not to be reads. Each of
     /// these replies has to be justified as the reply to a read. An answer that arrives for another
     /// request says nothing, since its sender may have answered a command.
     reads: Vec<CallId>,
     /// The step's replies to reads, as far as the member's own store gives them.
     answers: Vec<Answer>,
+    /// The tuples of the relation `shows` for those reads: data, a read, and its result.
+    shown: Vec<[Value; 3]>,
 }
 
 /// A tuple of the specification's relation `gives`: a reply that the store gives to a read at some
@@ -83,31 +66,9 @@ enum Known<'a> {
     Nothing,
 }
 
-fn leader_of<'a, M: HasRaft>(state: &StateRef<'a, M>) -> Option<&'a Leader> {
-    match &M::volatile(state.volatile?).role {
-        Role::Leader(leader) => Some(leader),
-        Role::Follower { .. } | Role::PreCandidate { .. } | Role::Candidate { .. } => None,
-    }
-}
-
-fn id_of(call: &Call) -> CallId {
-    match call {
-        Call::Command { call_id, .. }
-        | Call::Read { call_id, .. }
-        | Call::ReadIndex { call_id }
-        | Call::Members { call_id, .. }
-        | Call::Transfer { call_id, .. } => *call_id,
-    }
-}
-
 /// Looks for a client request in the input of a step, and in the state before it.
 fn look_up<'a, M: HasCalls>(step: &Step<'a, M>, call_id: CallId) -> Known<'a> {
-    let input = match step.received {
-        Some((_, Message::Forward(call))) => Some(call),
-        Some(_) | None => step.call,
-    };
-    let kept = || M::kept_call(step.before.volatile?, call_id);
-    match input.filter(|call| id_of(call) == call_id).or_else(kept) {
+    match call_with(step, call_id) {
         Some(Call::Read { key, .. }) => return Known::Read(key),
         Some(Call::Command { .. } | Call::Members { .. } | Call::Transfer { .. }) => {
             return Known::Command;
@@ -124,22 +85,6 @@ fn look_up<'a, M: HasCalls>(step: &Step<'a, M>, call_id: CallId) -> Known<'a> {
     } else {
         Known::Nothing
     }
-}
-
-/// The replies of a step, to its own clients and to the members that forwarded requests.
-fn replies<'a, M: HasRaft>(step: &Step<'a, M>) -> Vec<(CallId, &'a Reply)> {
-    let mut replies = Vec::new();
-    for &(_, message) in &step.sent {
-        if let Message::Answer(call_id, reply) = message {
-            replies.push((*call_id, reply));
-        }
-    }
-    for &event in &step.events {
-        if let Event::Replied { call_id, reply } = event {
-            replies.push((*call_id, reply));
-        }
-    }
-    replies
 }
 
 /// The last index of a step at which the member's store gives this reply to a query.
@@ -207,11 +152,14 @@ fn add_confirms(node: NodeId, term: Term, round: u64, view: &mut View<'_>) {
 
 impl<M: HasCalls> ReadsAbstraction<M> {
     fn new(step: &Step<'_, M>) -> Self {
-        let (mut reads, mut answers) = (Vec::new(), Vec::new());
+        let raft = CommandsAbstraction::new(step, Voters::Fixed);
+        let (mut reads, mut answers, mut shown) = (Vec::new(), Vec::new(), Vec::new());
         for (call_id, reply) in replies(step) {
             match look_up(step, call_id) {
                 Known::Read(query) => {
                     reads.push(call_id);
+                    let readings = raft.trail.readings(query);
+                    shown.extend(readings.map(|(data, result)| [data, call_id.into(), result]));
                     answers.extend(source_of(step, query, reply).map(|index| Answer {
                         read: call_id.into(),
                         index: index.0.into(),
@@ -224,15 +172,17 @@ impl<M: HasCalls> ReadsAbstraction<M> {
         }
         answers.extend(unsent_answers(step, &answers));
         Self {
-            raft: RaftAbstraction::new(step.machine, Voters::Fixed),
+            raft,
             reads,
             answers,
+            shown,
         }
     }
 
     fn add_reply(&self, call_id: CallId, reply: &Reply, view: &mut View<'_>) {
         if self.reads.contains(&call_id) {
             view.fact("replied", (call_id, hashed(reply)));
+            view.fact("saw", (call_id, hashed(reply)));
         }
     }
 }
@@ -240,9 +190,14 @@ impl<M: HasCalls> ReadsAbstraction<M> {
 impl<M: HasCalls> Abstraction for ReadsAbstraction<M> {
     type Machine = M;
 
-    /// Taken on trust: the abstraction of a step knows only the answers that the step gives, and
-    /// some steps are not checked.
-    const TRUSTED: &'static [Trusted] = &[Trusted::Name("gives"), Trusted::UncheckedSteps];
+    /// Taken on trust, besides what [`CommandsAbstraction`] lists: the abstraction of a step knows
+    /// only the answers that the step gives, and some steps are not checked.
+    const TRUSTED: &'static [Trusted] = trusting_a_trail![
+        Trusted::Name("image"),
+        Trusted::Name("gives"),
+        Trusted::Name("shows"),
+        Trusted::UncheckedSteps,
+    ];
 
     fn state(&self, state: &StateRef<'_, M>, view: &mut View<'_>) {
         self.raft.state(state, view);
@@ -299,10 +254,17 @@ impl<M: HasCalls> Abstraction for ReadsAbstraction<M> {
     /// A member knows `gives` only for its own store. Elsewhere the relation counts as false, which
     /// can only disable an action.
     fn relation(&self, name: &str, arguments: &[Value]) -> Option<bool> {
-        let ("gives", &[read, index, reply]) = (name, arguments) else {
-            return None;
-        };
-        Some(self.answers.contains(&Answer { read, index, reply }))
+        match (name, arguments) {
+            ("gives", &[read, index, reply]) => {
+                Some(self.answers.contains(&Answer { read, index, reply }))
+            }
+            ("shows", &[data, read, result]) => Some(self.shown.contains(&[data, read, result])),
+            _ => self.raft.relation(name, arguments),
+        }
+    }
+
+    fn function(&self, name: &str, arguments: &[Value]) -> Option<Value> {
+        self.raft.function(name, arguments)
     }
 
     /// Spares the refinement check from trying each index of the log for each read.
