@@ -5,6 +5,8 @@
 //! are. So a replica that keeps a forged statement violates refinement in that step, and no
 //! signature of a stored log is verified again.
 
+mod requests;
+
 use quorate_checker::refinement::{StateRef, Step};
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::consensus::pbft::{
@@ -15,29 +17,15 @@ use quorate_prover::{
     Abstraction, Argument as _, Quorum, Refinement, Suggestions, Trusted, Value, View, hashed,
 };
 pub use quorate_specs::PBFT as SPECIFICATION;
+pub use requests::refinement;
 
-/// Returns the check that each step of a replica refines [`SPECIFICATION`]. The replica's keys are
-/// trusted to tell which signatures are genuine.
-pub fn refinement<K: Keys>() -> Refinement<PbftAbstraction<K>> {
-    refinement_with_keys(K::clone)
-}
-
-/// As [`refinement`], for a replica whose keys may be wrong. `trusted` returns the right ones.
+/// Returns the check that each step of a replica refines [`SPECIFICATION`] alone. The replica's
+/// keys may be wrong: `trusted` returns the right ones.
 pub(super) fn refinement_with_keys<K: Keys>(
     trusted: fn(&K) -> K,
 ) -> Refinement<PbftAbstraction<K>> {
     Refinement::new(&SPECIFICATION, move |step: &Step<'_, Pbft<K>>| {
-        let mut sent = step.sent.iter();
-        let sends_new_view = sent.any(|(_, message)| matches!(message, Message::NewView(_)));
-        let stores_new_view = step.before.durable.new_view != step.after.durable.new_view;
-        [PbftAbstraction {
-            me: step.node,
-            sizes: step.machine.sizes,
-            window: step.machine.watermarks.window,
-            keys: trusted(&step.machine.keys),
-            byzantine: step.byzantine,
-            reads_new_view: sends_new_view || stores_new_view,
-        }]
+        [PbftAbstraction::new(step, trusted(&step.machine.keys))]
     })
     .allow_untaken_actions()
 }
@@ -165,7 +153,21 @@ impl<K: Keys> Abstraction for PbftAbstraction<K> {
     }
 }
 
-impl<K> PbftAbstraction<K> {
+impl<K: Keys> PbftAbstraction<K> {
+    fn new(step: &Step<'_, Pbft<K>>, keys: K) -> Self {
+        let mut sent = step.sent.iter();
+        let sends_new_view = sent.any(|(_, message)| matches!(message, Message::NewView(_)));
+        let stores_new_view = step.before.durable.new_view != step.after.durable.new_view;
+        Self {
+            me: step.node,
+            sizes: step.machine.sizes,
+            window: step.machine.watermarks.window,
+            keys,
+            byzantine: step.byzantine,
+            reads_new_view: sends_new_view || stores_new_view,
+        }
+    }
+
     fn facts<'a, 'v>(&'a self, standing: Standing, view: &'a mut View<'v>) -> Facts<'a, 'v, K> {
         Facts {
             node: self,

@@ -14,7 +14,7 @@ use quorate_simulation::{
     SystemUnderTest, Tolerance, encoded_bytes, ms,
 };
 
-use super::{Symbolic, empty_view_change, reads, refinement, replies, signed};
+use super::{Symbolic, empty_view_change, reads, refinement, signed};
 use crate::common::prelude::*;
 use crate::common::workload::{self, KeyValues};
 
@@ -119,9 +119,7 @@ impl SystemUnderTest for SimulatedPbft {
     }
 
     fn oracle(&self) -> Option<Arc<dyn Oracle<Replica>>> {
-        Some(Arc::new(
-            refinement::<Symbolic>().and(reads::refinement().and(replies::refinement())),
-        ))
+        Some(Arc::new(refinement::<Symbolic>().and(reads::refinement())))
     }
 
     fn position(&self, member: &Member<Replica>, _: &Operation) -> u64 {
