@@ -8,7 +8,7 @@
 # Relations begin as false, and functions as 0.
 
 sort node
-sort request
+sort command                              # the paper's request
 sort ticket                               # a client with one of its request numbers
 ordered sort view
 ordered sort index                        # the paper's op-number
@@ -17,7 +17,7 @@ ordered sort vector                       # a crash vector; the order serves onl
 
 quorum majority
 immutable function primary(view): node
-immutable function ticket_of(request): ticket
+immutable function ticket_of(command): ticket
 immutable function boot_in(vector, node): boot
 axiom [majorities_meet] any majority meets any majority
 axiom [first_vector] boot_in(0, M) = 0
@@ -35,10 +35,10 @@ local function crashes(node): vector      # the latest boot of each node that it
 local relation recovering(node)
 
 # A fact with `..index` also holds for all smaller indexes, and one with `view..` for later views.
-fact entry(view, index, request)          # Prepare, or a part of a log in some other message
+fact entry(view, index, command)          # Prepare, or a part of a log in some other message
 fact stored(node, view, ..index)          # PrepareOk
 fact decided(view.., ..index)             # Commit: this much is committed, in this view or before
-fact executed(index, request)
+fact executed(index, command)
 fact replied(ticket)                      # Reply
 fact vote(node, view, vector)             # StartViewChange
 fact offer(node, view, view, index)       # DoViewChange, with the name of the sender's log
@@ -63,20 +63,20 @@ safety [once] executed(I, X) & executed(J, Y) & ticket_of(X) = ticket_of(Y) -> I
 safety [replies_are_true] replied(T) -> (exists I, X. executed(I, X) & ticket_of(X) = T)
 
 # What is committed in one view is in the log of that view's primary, and of every later one.
-definition committed(v: view, i: index, x: request) = decided(v, i) & entry(v, i, x)
+definition committed(v: view, i: index, x: command) = decided(v, i) & entry(v, i, x)
 safety [commits_survive] committed(V, I, X) & leads(N) & V <= view(N)
     -> I <= length(N) & (entry(view(N), I, Y) -> X = Y)
 
 # Normal operation (§4.1).
 
 # The primary gives the next op-number to a request that is not in its log yet.
-action request(n: node, i: index, x: request) {
+action request(n: node, i: index, x: command) {
     require leads(n) & next(length(n), i)
     require noted(n) = length(n) & !table(n, ticket_of(x))
     length(n) := i;  noted(n) := i;  table(n, ticket_of(x)) := true;  emit entry(view(n), i, x)
 }
 # A backup appends the entries of its own view, in their order.
-action prepare(n: node, i: index, x: request) {
+action prepare(n: node, i: index, x: command) {
     require is_normal(n) & next(length(n), i) & entry(view(n), i, x)
     length(n) := i
 }
@@ -91,12 +91,12 @@ action decide(n: node, i: index) {
     emit decided(view(n), i)
 }
 # A replica executes the committed entries in their order.
-action execute(n: node, i: index, x: request) {
+action execute(n: node, i: index, x: command) {
     require next(done(n), i) & committed(normal(n), i, x)
     done(n) := i;  emit executed(i, x)
 }
 # Only then is the client answered, and again whenever it repeats its request.
-action reply(n: node, i: index, x: request) {
+action reply(n: node, i: index, x: command) {
     require executed(i, x)
     emit replied(ticket_of(x))
 }
@@ -127,7 +127,7 @@ action start(n, m: node, u: view, i: index) {
     emit source(view(n), u);  normal(n) := view(n);  length(n) := i
 }
 # It makes each adopted entry one of its own view, and rebuilds its client table from them.
-action inherit(n: node, u: view, i: index, x: request) {
+action inherit(n: node, u: view, i: index, x: command) {
     require leads(n) & next(noted(n), i) & i <= length(n) & source(view(n), u) & entry(u, i, x)
     noted(n) := i;  table(n, ticket_of(x)) := true;  emit entry(view(n), i, x)
 }
@@ -143,7 +143,7 @@ action follow(n: node, i: index) {
     normal(n) := view(n);  length(n) := i
 }
 # It keeps the entries that it knows to be committed, since every later view has the same ones.
-action keep(n: node, u: view, i, j: index, x: request) {
+action keep(n: node, u: view, i, j: index, x: command) {
     require whole(view(n), j) & u < view(n) & committed(u, i, x)
     emit entry(view(n), i, x)
 }
@@ -202,3 +202,24 @@ action count_response(n, m: node, v: view, c: vector) {
 
 # The ghost records the past for a safety property. No action depends on it.
 before execute { was_executed(i) := true }
+
+# Requests as their clients see them. A reply names only its ticket.
+definition in_log(i: index, c: command) = executed(i, c)
+
+include "linearizable"
+
+axiom [one_call_a_ticket] is_called(C) & is_called(D) & ticket_of(C) = ticket_of(D) -> C = D
+
+fact answer(ticket, result)               # Reply
+fact returned(command, result)
+
+safety [replies_are_results] returned(C, R) -> took(C, R)
+
+action send_result(n: node, c: command, r: result) {
+    require told(c, r)
+    emit answer(ticket_of(c), r)
+}
+action believe(n: node, c: command, r: result) {
+    require invoked(c) & answer(ticket_of(c), r)
+    emit returned(c, r)
+}

@@ -14,15 +14,22 @@ use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::consensus::vsr::{
     CrashVector, Durable, Log, Message, Request, RequestNumber, Status, Volatile, Vsr,
 };
-use quorate_protocols::values::kv::Reply;
-use quorate_prover::{Abstraction, Quorum, Refinement, Value, View, encoded, hashed};
+use quorate_protocols::values::kv::{Operation, Reply};
+use quorate_prover::{
+    Abstraction, Quorum, Refinement, Trusted, Value, View, encoded, hashed, pair,
+};
 pub use quorate_specs::VSR as SPECIFICATION;
+
+use crate::consensus::sequential::{self, Call, Rules, Session, Trail, trusting_a_trail};
 
 /// The bits of a request's value that stand for its operation. The other bits are its *ticket*, the
 /// specification's name for a client with one of its request numbers, so `ticket_of` needs no
 /// table. Few bits suffice, since they only tell apart the requests of a client that has used one
 /// number twice.
 const OPERATION_BITS: Value = (1 << 20) - 1;
+
+/// No session expires, so all have one moment, and each client has chosen its ids before that.
+const MOMENT: u64 = 1;
 
 type Replica = Member<Vsr>;
 
@@ -39,6 +46,7 @@ pub(super) struct VsrAbstraction {
     /// The crash vectors of the step. A vector is too large for a [`Value`], so its hash stands for
     /// it, and `boot_in` looks it up here.
     vectors: BTreeMap<Value, CrashVector>,
+    trail: Trail,
 }
 
 fn boot_value(boots: u64) -> Value {
@@ -73,7 +81,58 @@ fn ticket_value(client: NodeId, number: RequestNumber) -> Value {
 fn request_value(request: &Request) -> Value {
     let operation = hashed(&request.operation) & OPERATION_BITS;
     let value = ticket_value(request.client, request.number) | operation;
-    encoded("request", value, request)
+    encoded("command", value, request)
+}
+
+/// The request of a call that has `ahead` others before it in its client's queue.
+fn queued(state: &StateRef<'_, Replica>, me: NodeId, ahead: usize, operation: &Operation) -> Value {
+    let answered = state.volatile.map_or(0, |client| client.answered);
+    request_value(&Request {
+        client: me,
+        number: (state.durable.boots, answered + ahead as u64),
+        operation: operation.clone(),
+    })
+}
+
+fn replica(volatile: &Volatile) -> sequential::Replica {
+    let session = |(client, (number, reply)): (&NodeId, &(RequestNumber, Reply))| Session {
+        client: client.0.into(),
+        serial: pair(number.0, number.1),
+        digest: 0,
+        result: Some(hashed(reply)),
+        moment: MOMENT,
+    };
+    sequential::Replica {
+        index: volatile.log.commit as u64,
+        values: volatile.store.clone(),
+        sessions: volatile.client_table.iter().map(session).collect(),
+        forgotten: 0,
+    }
+}
+
+/// The states of a correct replica that executes the committed requests of a log.
+fn trail_of(log: &Log) -> Trail {
+    let rules = Rules {
+        sessions_max: u32::MAX,
+        records_early_ids: false,
+    };
+    let mut trail = Trail::default();
+    trail.start_at(sequential::Replica::default());
+    for (request, op) in log.requests.iter().zip(1..=log.commit as u64) {
+        let call = Call {
+            request: sequential::Request {
+                command: request_value(request),
+                client: request.client.0.into(),
+                serial: pair(request.number.0, request.number.1),
+                since: 0,
+                digest: 0,
+            },
+            operation: &request.operation,
+            moment: MOMENT,
+        };
+        trail.apply(op, &call, rules);
+    }
+    trail
 }
 
 /// Adds that the log of `view` has these requests after its first `after` entries. Returns the
@@ -87,7 +146,9 @@ fn add_entries<'a>(
     let mut op = after as u64;
     for request in requests {
         op += 1;
-        out.fact("entry", (view, op, request_value(request)));
+        let command = request_value(request);
+        out.fact("entry", (view, op, command));
+        out.fact("invoked", command);
     }
     op
 }
@@ -114,7 +175,15 @@ impl VsrAbstraction {
                 vectors.push(crashes.clone());
             }
         }
+        let resumed = resumed(step.node, step.after.durable);
+        let after = step.after.volatile.or(resumed.as_ref());
+        let mut trail = after.map_or_default(|volatile| trail_of(&volatile.log));
+        let ahead = step.before.volatile.map_or(0, |client| client.calls.len());
+        trail.called = step
+            .call
+            .map(|Numbered(_, operation)| queued(&step.before, step.node, ahead, operation));
         Self {
+            trail,
             me: step.node,
             members: step.machine.members,
             vectors: vectors
@@ -143,6 +212,8 @@ impl VsrAbstraction {
         for (request, op) in log.requests.iter().zip(1..=log.commit as u64) {
             out.fact("executed", (op, request_value(request)));
         }
+        replica(volatile).add_as_own(out);
+        trail_of(log).add_images(.., out);
         for (client, (number, _)) in &volatile.client_table {
             out.fact("replied", ticket_value(*client, *number));
         }
@@ -195,6 +266,8 @@ impl VsrAbstraction {
 impl Abstraction for VsrAbstraction {
     type Machine = Replica;
 
+    const TRUSTED: &'static [Trusted] = trusting_a_trail![];
+
     fn state(&self, state: &StateRef<'_, Replica>, out: &mut View<'_>) {
         let boots = state.durable.boots;
         let resumed = resumed(self.me, state.durable);
@@ -203,6 +276,9 @@ impl Abstraction for VsrAbstraction {
             out.local("crashes", vector_value(&volatile.crashes));
             self.add_replica(volatile, out);
             self.add_collected(boots, volatile, out);
+            for (ahead, (_, operation)) in volatile.calls.iter().enumerate() {
+                out.fact("invoked", queued(state, self.me, ahead, operation));
+            }
         } else if boots > 0 {
             out.local("boot", boot_value(boots + 1));
             out.local(
@@ -215,7 +291,11 @@ impl Abstraction for VsrAbstraction {
 
     fn message(&self, from: NodeId, to: NodeId, message: &Message, out: &mut View<'_>) {
         match *message {
-            Message::Reply { number, .. } => out.fact("replied", ticket_value(to, number)),
+            Message::Request(ref request) => out.fact("invoked", request_value(request)),
+            Message::Reply { number, ref reply } => {
+                out.fact("replied", ticket_value(to, number));
+                out.fact("answer", (ticket_value(to, number), hashed(reply)));
+            }
             Message::Prepare {
                 view,
                 op,
@@ -223,6 +303,7 @@ impl Abstraction for VsrAbstraction {
                 ref request,
             } => {
                 out.fact("entry", (view, op as u64, request_value(request)));
+                out.fact("invoked", request_value(request));
                 out.fact("decided", (view, commit as u64));
             }
             Message::PrepareOk { view, op } => {
@@ -270,27 +351,30 @@ impl Abstraction for VsrAbstraction {
                     out.fact("restores", (to, boot, view, length));
                 }
             }
-            // It is safe to order any request, to send a log, and to leave a view, at any time.
-            Message::Request(_)
-            | Message::GetState { .. }
-            | Message::Suspect { .. }
-            | Message::Following { .. } => {}
+            // It is safe to send a log, and to leave a view, at any time.
+            Message::GetState { .. } | Message::Suspect { .. } | Message::Following { .. } => {}
         }
     }
 
     /// Calls are numbered in their order, so a call's request number follows from its place in the
     /// queue. A call that was not waiting has arrived in this step, behind all others.
     fn event(&self, event: &Numbered<Answer<Reply>>, step: &Step<'_, Replica>, out: &mut View<'_>) {
-        if let Numbered(call_id, Answer::Reply(_)) = event
+        if let Numbered(call_id, Answer::Reply(reply)) = event
             && let Some(client) = step.before.volatile
         {
             let ahead = client.calls.iter().take_while(|(id, _)| id != call_id);
-            let number = (
-                step.before.durable.boots,
-                client.answered + ahead.count() as u64,
-            );
+            let ahead = ahead.count();
+            let number = (step.before.durable.boots, client.answered + ahead as u64);
             out.fact("replied", ticket_value(self.me, number));
+            let waiting = client.calls.get(ahead);
+            let command = waiting.map(|(_, call)| queued(&step.before, self.me, ahead, call));
+            let command = command.or(self.trail.called).unwrap_or(0);
+            out.fact("returned", (command, hashed(reply)));
         }
+    }
+
+    fn relation(&self, name: &str, arguments: &[Value]) -> Option<bool> {
+        self.trail.relation(name, arguments)
     }
 
     fn quorum(&self, name: &str, _: &[Value]) -> Option<Quorum> {
@@ -306,7 +390,7 @@ impl Abstraction for VsrAbstraction {
                 let boots = self.vectors.get(&vector)?.get(&node);
                 Some(boots.map_or(0, |boots| boot_value(*boots)))
             }
-            _ => None,
+            _ => self.trail.function(name, arguments),
         }
     }
 }
