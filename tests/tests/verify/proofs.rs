@@ -9,6 +9,7 @@ use std::fs;
 use std::sync::Arc;
 
 use libtest_mimic::{Failed, Trial};
+use quorate_checker::calls::LINEARIZABLE;
 use quorate_checker::check::{Check, Depth, Expected, Suite};
 use quorate_checker::engine::{Choice, Options, Reason, ignore_progress, search};
 use quorate_checker::property::Kind;
@@ -38,6 +39,29 @@ const FOREIGN_ACTIONS: [(&str, &str); 4] = [
     ("raft", "overhear"),
 ];
 
+/// The log of VSR has no request twice and no no-ops, so its replicas pass over no command.
+const UNUSED_ACTION: (&str, &str) = ("vsr", "pass");
+/// The specifications whose actions are looked for in another one, which includes them.
+const INCLUDED: [&str; 2] = ["raft-members", "pbft"];
+/// The protocols whose specifications include `linearizable.spec`.
+const LINEARIZABLE_PROTOCOLS: [&str; 3] = ["raft", "vsr", "pbft"];
+/// Their seeded bugs of linearizability that refinement alone passes, each with the reason.
+const OUTSIDE_THE_THEOREM: [(&str, &str); 4] = [
+    (
+        "raft/removed-leader-confirms-read",
+        "a read while the members change",
+    ),
+    ("raft/lease-drift-past-the-bound", "a read by lease"),
+    (
+        "raft/server-unknown-reported-as-refused",
+        "a refusal, which claims nothing",
+    ),
+    (
+        "pbft/retry-signed-by-another",
+        "a retry with another request id, which is a second command",
+    ),
+];
+
 pub(super) fn tests(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
     let mut tests = Vec::new();
     for built_in in specifications() {
@@ -50,7 +74,7 @@ pub(super) fn tests(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
                 Err(report.to_string().into())
             }
         }));
-        if built_in.protocols.is_empty() {
+        if built_in.protocols.is_empty() || INCLUDED.contains(&name) {
             continue;
         }
         let shared = Arc::clone(registry);
@@ -63,6 +87,11 @@ pub(super) fn tests(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
     tests.push(trial(
         "proofs::every model refines, or says why not",
         move || every_model_refines(&shared),
+    ));
+    let shared = Arc::clone(registry);
+    tests.push(trial(
+        "proofs::refinement alone refuses the bugs of linearizability",
+        move || bugs_of_linearizability_are_refused(&shared),
     ));
     tests.push(trial(
         "proofs::the quorums of neighbouring members of raft meet",
@@ -142,6 +171,7 @@ fn each_action_is_taken(registry: &[Suite], built_in: BuiltIn) -> Result<(), Fai
     loop {
         let mut untaken = specification.untaken_actions()?;
         untaken.retain(|action| !FOREIGN_ACTIONS.contains(&(specification.name(), action)));
+        untaken.retain(|action| (specification.name(), *action) != UNUSED_ACTION);
         if untaken.is_empty() {
             return Ok(());
         }
@@ -189,6 +219,38 @@ fn first_refused(check: &Check, trace: &str) -> Option<(usize, usize)> {
     }
     let kind = &state.environment.failure?.kind;
     matches!(kind, FailureKind::Refinement(_)).then_some((steps, path.len()))
+}
+
+/// Refinement passes exactly the bugs that are [`OUTSIDE_THE_THEOREM`].
+fn bugs_of_linearizability_are_refused(registry: &[Suite]) -> Result<(), Failed> {
+    let mut wrong = Vec::new();
+    for protocol in registry {
+        if !LINEARIZABLE_PROTOCOLS.contains(&protocol.name) {
+            continue;
+        }
+        for bug in &protocol.bugs {
+            let Expected::Violates { property, .. } = bug.expected else {
+                continue;
+            };
+            if property != LINEARIZABLE.name {
+                continue;
+            }
+            let name = format!("{}/{}", protocol.name, bug.name());
+            let trace = fs::read_to_string(trace_of(protocol, &bug.name()))?;
+            let outside = OUTSIDE_THE_THEOREM.iter().find(|row| row.0 == name);
+            match (first_refused(bug, &trace), outside) {
+                (None, None) => wrong.push(format!("refinement passes {name}")),
+                (Some(_), Some((_, reason))) => {
+                    wrong.push(format!("{name} is refused, but listed as {reason}"));
+                }
+                (None, Some(_)) | (Some(_), None) => {}
+            }
+        }
+    }
+    if wrong.is_empty() {
+        return Ok(());
+    }
+    Err(wrong.join("\n").into())
 }
 
 /// The verdict of refinement alone on the stored trace of one seeded bug.
