@@ -147,6 +147,7 @@ pub fn specifications() -> Vec<BuiltIn> {
         of(&specs::RING_CHANGE, &["database", "rebalance"]),
         of(&specs::RAFT, &["raft_paper", "raft"]),
         of(&specs::RAFT_MEMBERS, &["raft"]),
+        of(&specs::RAFT_LINEARIZABLE, &["raft"]),
         of(&specs::RAFT_READS, &["raft"]),
         // `conform` judges the logs of other programs by it.
         of(&specs::RAFT_MESSAGES, &[]),
@@ -160,7 +161,7 @@ pub fn specifications() -> Vec<BuiltIn> {
         of(&specs::MERKLE, &["merkle"]),
         of(&specs::PBFT, &["pbft_paper", "pbft"]),
         of(&specs::PBFT_READS, &["pbft"]),
-        of(&specs::PBFT_REPLIES, &["pbft"]),
+        of(&specs::PBFT_LINEARIZABLE, &["pbft"]),
         of(&specs::RETRIES, &["retries"]),
         of(&specs::BATCH, &["batch"]),
         of(&specs::CACHE, &["cache"]),

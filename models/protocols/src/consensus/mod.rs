@@ -2,4 +2,5 @@
 
 pub mod pbft;
 pub mod raft;
+mod sequential;
 pub mod vsr;

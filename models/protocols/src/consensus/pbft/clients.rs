@@ -13,7 +13,7 @@ use super::cluster::{self, basic_replica, deployed_replica};
 use super::history::Clients;
 use super::limits::{Behaviour, ISOLATED, Limits, PbftBounds, RequestIds};
 use super::properties::{EXECUTED, EXECUTED_ON_FAIR_RUNS, LINEARIZABLE_STORE, OUTVOTED};
-use super::{Replica, Symbolic, reads, refinement, replies, state_view};
+use super::{Replica, Symbolic, reads, refinement, state_view};
 use crate::common::kv::{RETRY, any_operation, drawn_id};
 use crate::common::prelude::*;
 
@@ -98,7 +98,7 @@ fn with_clients(
         .always(observed(LINEARIZABLE_STORE), |seen| {
             seen.ghost.0.is_linearizable()
         })
-        .refines(refinement::<Symbolic>().and(reads::refinement().and(replies::refinement())));
+        .refines(refinement::<Symbolic>().and(reads::refinement()));
     if !bounds.requests().all(is_ordered) {
         model = model.sometimes(observed("a read returns that was not ordered"), |seen| {
             seen.ghost.0.has_read()

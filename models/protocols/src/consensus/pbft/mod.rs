@@ -39,7 +39,6 @@ mod limits;
 mod obsolete;
 mod properties;
 mod reads;
-mod replies;
 mod safety;
 mod simulation;
 mod soundness;
@@ -48,7 +47,6 @@ mod symbolic;
 
 pub use abstraction::{PbftAbstraction, SPECIFICATION, refinement};
 pub use reads::READS;
-pub use replies::REPLIES;
 pub use simulation::SimulatedPbft;
 pub use symbolic::{Symbolic, empty_view_change, signed};
 

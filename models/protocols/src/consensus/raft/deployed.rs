@@ -37,7 +37,7 @@ use quorate_protocols::consensus::raft::MemberChange::Remove;
 use quorate_protocols::consensus::raft::server::{Call, Server, Timer};
 use quorate_protocols::consensus::raft::{self, Log, Reads, Volatile};
 
-use super::abstraction::{Voters, reads, refinement};
+use super::abstraction::{commands, reads};
 use super::clients::{NEW_CLIENT, Op, each_script, first_put, is_new_reply};
 use super::leases::{self, HasTimers, LeaseHistory, Timeouts};
 use super::model::{COMMITTED, settings};
@@ -116,7 +116,7 @@ fn model(bounds: &ServerBounds) -> Model {
         is_new_reply,
     )
     .state_view(|node| of_server(node.durable, node.volatile))
-    .refines(refinement::<Server>(Voters::Changing))
+    .refines(commands::refinement::<Server>())
     .always(observed(ANSWERS), is_unviolated(ANSWERS));
     linearizable(model, |history| &history.clients)
 }
@@ -132,7 +132,7 @@ fn timed_model(bounds: &ServerBounds) -> TimedModel {
     let history = LeaseHistory::new(leases::DRIFT);
     let model = with_properties(bounds, history, with_clock, is_reply)
         .state_view(|node| of_server(node.durable, node.volatile.map(|timed| &timed.volatile)))
-        .refines(refinement::<Server>(Voters::Changing));
+        .refines(commands::refinement::<Server>());
     linearizable(leases::with_leases(model), |history| &history.clients)
 }
 
@@ -213,7 +213,7 @@ fn without<M: Machine, G: Ghost<M>>(
 fn reading(model: Model) -> Model {
     let model = model.sometimes(observed(READ), |seen| seen.ghost.clients.calls.has_read());
     if settings(&model).raft.reads == Reads::ReadIndex {
-        model.refines(refinement::<Server>(Voters::Changing).and(reads::refinement()))
+        model.refines(commands::refinement::<Server>().and(reads::refinement()))
     } else {
         model
     }

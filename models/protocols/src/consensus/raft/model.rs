@@ -5,7 +5,7 @@ use quorate_protocols::consensus::raft::{
     Call, FirstEntry, KeyValues, MemberChanges, Raft, Reads, Snapshots,
 };
 
-use super::abstraction::{Voters, reads, refinement};
+use super::abstraction::{Voters, commands, reads, refinement};
 use super::bounds::{RaftBounds, member};
 use super::clients::{
     NEW_CLIENT, Op, any_call, each_script, first_put, is_new_reply, operators_from,
@@ -38,7 +38,7 @@ pub(super) fn serving(bounds: &RaftBounds) -> Model<ClientHistory> {
     if raft.reads == Reads::ReadIndex && raft.changes == MemberChanges::Never {
         model.refines(refinement::<Raft>(Voters::Fixed).and(reads::refinement()))
     } else {
-        model
+        model.refines(commands::refinement::<Raft>())
     }
 }
 

@@ -5,7 +5,7 @@ use quorate_checker::prefix::{N0, N1};
 use quorate_protocols::consensus::raft::server::{Call, Message, Server};
 use quorate_protocols::consensus::raft::{Command, Entry, Index, Operation};
 
-use super::super::abstraction::{Voters, reads, refinement};
+use super::super::abstraction::{commands, reads};
 use super::super::clients::Op::{Batch, Put, ReadIndex};
 use super::super::clients::batch;
 use super::super::properties::is_unviolated;
@@ -82,7 +82,7 @@ fn read_index() -> ServerBounds {
 
 fn for_read_index(model: Model) -> Model {
     without(&[ELECTIONS, VOTE_REQUESTS], model)
-        .refines(refinement::<Server>(Voters::Changing).and(reads::refinement()))
+        .refines(commands::refinement::<Server>().and(reads::refinement()))
         .always(observed(FRESH), is_unviolated(FRESH))
         .sometimes(AWAITS, |state| {
             let mut members = state.running();
