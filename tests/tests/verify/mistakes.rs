@@ -100,6 +100,13 @@ const MISTAKES: &[Mistake] = &[
         wrong: "",
         run: "",
     },
+    // A replica applies commands as they arrive, without the log.
+    Mistake {
+        specification: "raft-linearizable",
+        right: "applied(i, c)",
+        wrong: "true",
+        run: "invoke, invoke, perform, perform",
+    },
     // A read does not wait for the entries that were committed before its call.
     Mistake {
         specification: "raft-reads",
@@ -242,9 +249,9 @@ const MISTAKES: &[Mistake] = &[
     },
     // A client believes a single replica.
     Mistake {
-        specification: "pbft-replies",
-        right: "answers M. answer(M, r, x)",
-        wrong: "exists M. answer(M, r, x)",
+        specification: "pbft-linearizable",
+        right: "answers M. answer(M, c, r)",
+        wrong: "exists M. answer(M, c, r)",
         run: "",
     },
     // The server executes every copy of a request.

@@ -14,12 +14,13 @@ use super::root;
 use super::rows::{ROWS, Row};
 
 /// The specifications that the book shows on the page of another.
-const SHARED_PAGES: [(&str, &str); 6] = [
+const SHARED_PAGES: [(&str, &str); 7] = [
     ("raft-members", "raft.md"),
+    ("raft-linearizable", "linearizable.md"),
     ("raft-reads", "raft.md#reads"),
     ("raft-messages", "raft.md#raft-by-its-messages"),
     ("pbft-reads", "pbft.md#reads"),
-    ("pbft-replies", "pbft.md#replies"),
+    ("pbft-linearizable", "linearizable.md"),
     ("ring-change", "database.md#a-change-of-the-ring"),
 ];
 

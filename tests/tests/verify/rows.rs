@@ -141,6 +141,22 @@ const LINEARIZABLE_REGISTER: &[&str] = &[
     "gets_return_last_put",
 ];
 
+/// The `safety` lines of `linearizable.spec`.
+const LINEARIZABLE_COMMANDS: &[&str] = &[
+    "invoked_first",
+    "one_instant",
+    "one_copy",
+    "results_are_true",
+];
+
+/// Those lines, and the one by which a client that is no replica learns the result.
+const LINEARIZABLE_REQUESTS: &[&str] = &[
+    "invoked_first",
+    "one_instant",
+    "one_copy",
+    "replies_are_results",
+];
+
 /// The rows, in the order of the textbook chapter.
 pub(super) const ROWS: &[Row] = &[
     Row {
@@ -306,31 +322,54 @@ pub(super) const ROWS: &[Row] = &[
     Row {
         title: "Raft, with all extensions",
         protocol: "raft",
-        proved: &[Theorem {
-            words: "no two nodes apply different commands at one log index, and later leaders have \
-                    every applied command, even as members change",
-            specification: "raft-members",
-            safety: &["state_machine_safety", "write_stays"],
-            properties: &["State Machine Safety", "committed entries survive"],
-        }],
+        proved: &[
+            Theorem {
+                words: "no two nodes apply different commands at one log index, and later leaders \
+                        have every applied command, even as members change",
+                specification: "raft-members",
+                safety: &["state_machine_safety", "write_stays"],
+                properties: &["State Machine Safety", "committed entries survive"],
+            },
+            Theorem {
+                words: "commands are linearizable",
+                specification: "raft-linearizable",
+                safety: LINEARIZABLE_COMMANDS,
+                properties: &["linearizable"],
+            },
+            Theorem {
+                words: "with fixed voters, so are reads without a lease",
+                specification: "raft-reads",
+                safety: &["reads_are_current"],
+                properties: &["linearizable"],
+            },
+        ],
         checked: Checked {
-            words: "linearizable (reads by lease need bounded clock drift)",
+            words: "reads are also linearizable as members change, or by lease if clock drift is \
+                    bounded",
             properties: &["linearizable"],
         },
     },
     Row {
         title: "Viewstamped Replication",
         protocol: "vsr",
-        proved: &[Theorem {
-            words: "no two nodes apply different commands at one log index, and later leaders have \
-                    every committed command",
-            specification: "vsr",
-            safety: &["agreement", "commits_survive"],
-            properties: &["committed operations survive"],
-        }],
+        proved: &[
+            Theorem {
+                words: "no two nodes apply different commands at one log index, and later leaders \
+                        have every committed command",
+                specification: "vsr",
+                safety: &["agreement", "commits_survive"],
+                properties: &["committed operations survive"],
+            },
+            Theorem {
+                words: "linearizable",
+                specification: "vsr",
+                safety: LINEARIZABLE_REQUESTS,
+                properties: &["linearizable"],
+            },
+        ],
         checked: Checked {
-            words: "linearizable",
-            properties: &["linearizable"],
+            words: "requests are answered, if a majority is up and has recovered",
+            properties: &["calls return and replicas catch up"],
         },
     },
     Row {
@@ -351,15 +390,23 @@ pub(super) const ROWS: &[Row] = &[
     Row {
         title: "PBFT, with all extensions",
         protocol: "pbft",
-        proved: &[Theorem {
-            words: "no two correct replicas execute different requests at one log index, if fewer \
-                    than a third lie",
-            specification: "pbft",
-            safety: &["agreement"],
-            properties: &["Agreement"],
-        }],
+        proved: &[
+            Theorem {
+                words: "no two correct replicas execute different requests at one log index, if \
+                        fewer than a third lie",
+                specification: "pbft",
+                safety: &["agreement"],
+                properties: &["Agreement"],
+            },
+            Theorem {
+                words: "ordered requests are linearizable, under the same condition",
+                specification: "pbft-linearizable",
+                safety: LINEARIZABLE_REQUESTS,
+                properties: &["linearizable"],
+            },
+        ],
         checked: Checked {
-            words: "linearizable, under the same condition",
+            words: "reads that skip the ordering are linearizable too",
             properties: &["linearizable"],
         },
     },

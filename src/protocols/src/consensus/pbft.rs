@@ -19,7 +19,8 @@
 //!
 //! 1. `models/specs/pbft.spec` is the specification. It is proved, for any size,
 //!    that no two correct replicas execute different batches at one sequence number.
-//!    Linearizability and liveness are only checked.
+//!    `pbft-linearizable.spec` adds that ordered requests are linearizable. That other reads are,
+//!    and liveness, are only checked.
 //! 2. `src/papers/src/pbft.rs` is the paper's algorithm in one file, without checkpoints or
 //!    extensions.
 //! 3. This module is the full PBFT: the paper's algorithm with checkpoints, batches,

@@ -22,8 +22,8 @@
 //! # Three layers
 //!
 //! 1. `models/specs/raft.spec` is the specification. It is proved, for any size,
-//!    that no two members apply different commands at one index. Linearizability and liveness are
-//!    only checked.
+//!    that no two members apply different commands at one index. `raft-linearizable.spec` adds
+//!    that commands are linearizable. Reads by lease and liveness are only checked.
 //! 2. `src/papers/src/raft.rs` is the paper's algorithm in one file, without extensions.
 //! 3. This module is the full Raft: the paper's algorithm with the thesis's extensions.
 //!    Its steps are checked against the specification.
