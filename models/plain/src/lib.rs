@@ -231,7 +231,7 @@ impl<P: Protocol> Cluster<P> {
             drop(self.step(now, node, cause, &coins));
             match coins.choices().get(first.len()) {
                 Some(next) => {
-                    begun.extend((0..next.outcomes).map(|coin| [&first[..], &[coin]].concat()))
+                    begun.extend((0..next.outcomes).map(|coin| [&first[..], &[coin]].concat()));
                 }
                 None => complete.push(first),
             }
@@ -337,7 +337,7 @@ impl<P: Protocol> Model for Cluster<P> {
         let mut next = now.clone();
         match action {
             Action::Handle { node, cause, coins } => {
-                self.take(&mut next, node, Some(&cause), &coins)
+                self.take(&mut next, node, Some(&cause), &coins);
             }
             Action::Restart { node, coins } => self.take(&mut next, node, None, &coins),
             Action::Crash(node) => {

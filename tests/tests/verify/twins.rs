@@ -22,6 +22,9 @@ use quorate_papers_models::counts::name;
 use super::progress::trial;
 use super::trace_of;
 
+/// This bug changes settings besides the code, and those alone do harm.
+const ALSO_SETTINGS: &str = "merkle/three-bugs-together";
+
 /// One test for each protocol.
 pub(super) fn tests(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
     let test = |(at, protocol): (usize, &Suite)| {
@@ -39,7 +42,9 @@ pub(super) fn tests(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
 fn pass_all(protocol: &Suite) -> Result<(), Failed> {
     let mut failures = Vec::new();
     for bug in &protocol.bugs {
-        if let Some(property) = violated_without(protocol, bug)? {
+        if name(protocol.name, bug) != ALSO_SETTINGS
+            && let Some(property) = violated_without(protocol, bug)?
+        {
             let bug = name(protocol.name, bug);
             failures.push(format!(
                 "without its seeded bug, the trace of {bug} still violates {property:?}"

@@ -120,7 +120,8 @@ fn list_prints_properties_bounds_and_seeded_bugs() {
     let words = listed.split_whitespace().collect::<Vec<_>>().join(" ");
     for expected in [
         "Checked in 14 models. Violated by vote-forgotten, counts-old-votes.",
-        "elections (1,451 states) 3 nodes, 1 crash; terms = 2, heartbeats = true Bounds: 3 nodes and no client;",
+        "elections (1,451 states) 3 nodes, 1 crash; terms = 2, heartbeats = true Bounds: 3 nodes \
+         and no client;",
         "so a server votes again after a restart Violates \"Election Safety\" in 8 steps.",
     ] {
         assert!(words.contains(expected), "{expected}\n{listed}");

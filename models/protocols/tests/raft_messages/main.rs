@@ -164,6 +164,14 @@ fn lost_lines_cause_no_refusal() {
             .collect();
         let node = rng.any_index(files.len());
         for lost in losses(files[node].len(), &mut rng) {
+            // Without `seq`, only a message shows that lines are missing before others.
+            let lines = &run.logs[node].lines;
+            let is_local = |line: &serde_json::Value| {
+                matches!(line["type"].as_str(), Some("Start" | "Voters" | "Apply"))
+            };
+            if lost.end < lines.len() && lines[lost.clone()].iter().all(is_local) {
+                continue;
+            }
             let mut damaged = files.clone();
             damaged[node].drain(lost.clone());
             let summary = judge(&damaged);

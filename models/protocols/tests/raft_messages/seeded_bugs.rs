@@ -32,6 +32,7 @@ const PAPER: &[(&str, Expected)] = &[
     ("no-up-to-date-check", Refused(Rule::UpToDate)),
     ("longest-log-wins", Refused(Rule::UpToDate)),
     ("figure-8-counted", Refused(Rule::Commitment)),
+    ("figure-8-counted-from-boot", Refused(Rule::Commitment)),
     (
         "no-consistency-check",
         RefusedAfterHeartbeats(Rule::StateMachineSafety),

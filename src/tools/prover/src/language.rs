@@ -40,11 +40,13 @@ pub(crate) fn read(source: &Source) -> Result<System, Mistake> {
 /// The names after `include` in a specification. There are none if its text has a mistake.
 pub(crate) fn included_by(source: &Source, number: usize) -> Vec<String> {
     let declarations = syntax::parse(source, File::Specification(number)).unwrap_or_default();
-    let names = declarations.iter().filter_map(|one| match &one.value {
-        Declaration::Include(name) => Some(name.value.to_owned()),
-        _ => None,
-    });
-    names.collect()
+    let mut names = Vec::new();
+    for declaration in declarations {
+        if let Declaration::Include(name) = declaration.value {
+            names.push(name.value.to_owned());
+        }
+    }
+    names
 }
 
 struct Reader<'a> {
@@ -75,8 +77,8 @@ impl Reader<'_> {
     fn include(&mut self, Name { span, value: name }: &Name<'_>) -> Result<(), Mistake> {
         let Some(number) = self.source.number_of(name) else {
             return Err(span.mistake(format!(
-                "there is no {name}.spec: put it beside this file, and leave out its extension \
-                 here. A program also lists it in `specification!`"
+                "there is no {name}.spec: put it beside this file, and write its name without a \
+                 folder or an extension. A program also lists it in `specification!`"
             )));
         };
         if self.begun.contains(&number) {

@@ -80,6 +80,8 @@ impl fmt::Display for Assumption {
 /// A part of a specification.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Quote {
+    /// The name of its file, if that is an included one.
+    pub included: Option<String>,
     /// The line of the `.spec` file in which its guard or its statement begins.
     pub line: usize,
     /// Its text, on one line.
@@ -90,6 +92,7 @@ impl Quote {
     pub(crate) fn new(source: &Source, span: Span) -> Self {
         Self {
             text: source.quote(span),
+            included: source.included_file(span),
             line: source.line(span),
         }
     }
@@ -97,7 +100,10 @@ impl Quote {
 
 impl fmt::Display for Quote {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "`{}` (line {})", self.text, self.line)
+        match &self.included {
+            Some(file) => write!(f, "`{}` ({file}:{})", self.text, self.line),
+            None => write!(f, "`{}` (line {})", self.text, self.line),
+        }
     }
 }
 

@@ -450,7 +450,7 @@ impl<'a> Evidence<'a> {
             {
                 remarks.push(Remark::IdleSide(Quote {
                     text: self.system.text(&side.formula),
-                    line: self.source.line(*span),
+                    ..Quote::new(self.source, *span)
                 }));
                 goals.by_ref().take(side.inner).for_each(drop);
             }

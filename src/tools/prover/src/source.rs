@@ -124,6 +124,11 @@ impl Source {
         format!("{}:{}", self.file_name(span.file), self.line(span))
     }
 
+    /// The name of a span's file, unless that is one of the specification's own.
+    pub(crate) fn included_file(&self, span: Span) -> Option<String> {
+        (!File::OWN.contains(&span.file)).then(|| self.file_name(span.file))
+    }
+
     /// The line in which a span begins, counted from 1.
     pub(crate) fn line(&self, span: Span) -> usize {
         self.text(span.file)[..span.start].matches('\n').count() + 1

@@ -141,7 +141,8 @@ impl Specification {
         let mut source = Self::from_text(name, &own.specification, &own.proof).source;
         let mut names = language::included_by(&source, 0);
         while let Some(name) = names.pop() {
-            if source.number_of(&name).is_some() {
+            // A name stands for one file, wherever it is written. So it is no path.
+            if source.number_of(&name).is_some() || name.contains(std::path::is_separator) {
                 continue;
             }
             match read_files(folder, &name) {

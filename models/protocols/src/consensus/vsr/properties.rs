@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use quorate_checker::calls::{Calls, MachineOf, RETURNS};
 use quorate_checker::model::Draw;
 use quorate_machine::encoding::encode_unchecked;
-use quorate_protocols::consensus::vsr::{Log, Request, Volatile, Vsr};
+use quorate_protocols::consensus::vsr::{Log, Request, Timer, Volatile, Vsr};
 use quorate_protocols::values::kv::{Operation, Presence};
 
 use super::obsolete::is_obsolete;
@@ -60,9 +60,7 @@ pub(super) fn model(bounds: &VsrBounds) -> Model {
         .linearizable(|store, operation| operation.execute(store))
         // Refinement implies this, but stops at the first wrong step. This property lets the trace
         // of a seeded bug go on until an operation is lost, in a model with one client request.
-        .always_between(SURVIVE, Progress::of, move |earlier, later| {
-            survive(earlier, later, all)
-        })
+        .always_between(SURVIVE, Progress::of, survive)
         .refines(abstraction::refinement())
         .except(RETURNS);
     let has_limit = |replica: &Replica| replica.machine().protocol.message_bytes_max.is_some();
@@ -243,7 +241,7 @@ fn volatile_states<'a>(
 struct Progress {
     /// The latest view in which the status was normal.
     view: u64,
-    is_normal: bool,
+    leads: bool,
     log: Log,
 }
 
@@ -257,24 +255,20 @@ impl Progress {
             } else {
                 replica.last_normal
             },
-            is_normal,
+            // Only backups wait for a timeout. The view alone would not tell the primary, since a
+            // random run may have more replicas than the row.
+            leads: is_normal && !node.timers().contains(&Timer::Timeout),
             log: replica.log.clone(),
         })
     }
 }
 
-fn survive(
-    earlier: (NodeId, &Progress),
-    later: (NodeId, &Progress),
-    all: NodeSet,
-) -> Result<(), Evidence> {
-    let leads =
-        |(id, one): (NodeId, &Progress)| one.is_normal && one.view % all.len() as u64 == id.0;
+fn survive(earlier: (NodeId, &Progress), later: (NodeId, &Progress)) -> Result<(), Evidence> {
     let (first, second) = (earlier.1, later.1);
-    if leads(later) && first.view <= second.view {
+    if second.leads && first.view <= second.view {
         has_operations(later, earlier, first.log.commit)?;
     }
-    if !leads(earlier) {
+    if !first.leads {
         return Ok(());
     }
     match second.view.cmp(&first.view) {

@@ -152,6 +152,9 @@ impl DynModel {
         if !self.liveness.reruns.is_empty() {
             bounds.push("a refused request is retried at most once until faults end".to_owned());
         }
+        if !self.between.is_empty() && !self.is_simulation() {
+            bounds.push("only `simulate` compares nodes with what they have forgotten".to_owned());
+        }
         bounds.extend(self.describe_fair_suffixes(form));
         let is_removed = |name: &&&str| {
             self.properties

@@ -43,17 +43,19 @@ impl Memory {
         self.0.as_ref()?.get(property)?.conflict.as_ref()
     }
 
-    /// Records that the node `id` has left the state `before`. `nodes` are the states after that.
+    /// Records that the node at `place` has left the state `before`. `nodes` are the states after
+    /// that.
     pub(crate) fn record(
         &mut self,
         properties: &[Arc<dyn Between>],
         nodes: &[DynNode],
-        id: NodeId,
+        place: usize,
         before: &DynNode,
     ) {
+        let id = NodeId(place as u64);
         for (index, property) in properties.iter().enumerate() {
             let _running = Running::new(Code::Property);
-            let (old, new) = (property.view(before), property.view(&nodes[id.0 as usize]));
+            let (old, new) = (property.view(before), property.view(&nodes[place]));
             let is_same = match (&old, &new) {
                 (Some(old), Some(new)) => property.is_same_view(&**old, &**new),
                 (old, new) => old.is_none() && new.is_none(),

@@ -397,7 +397,7 @@ impl<'a> Schedule<'a> {
                 && let Some(crashed) = state.nodes[place].crashed()
             {
                 schedule.record(|| Cause::Action(Action::Crash(id)));
-                model.replace_node(&mut schedule.state, id, crashed);
+                model.replace_node(&mut schedule.state, place, crashed);
                 model.observe_crash(&mut schedule.state.environment, id);
             }
         }

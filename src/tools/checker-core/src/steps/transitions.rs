@@ -272,7 +272,7 @@ impl DynModel {
     fn crash(&self, last: &ModelState, node: NodeId) -> Option<ModelState> {
         let crashed = last.node(node)?.crashed()?;
         let mut next = last.clone();
-        self.replace_node(&mut next, node, crashed);
+        self.replace_node(&mut next, usize::try_from(node.0).ok()?, crashed);
         self.on_crash(&mut next.environment, node)?;
         if self.has_notices() {
             for peer in self.correct_nodes() {
@@ -287,11 +287,11 @@ impl DynModel {
         Some(next)
     }
 
-    /// Gives a node its next state, and remembers the one that it leaves.
-    pub(crate) fn replace_node(&self, state: &mut ModelState, node: NodeId, next: DynNode) {
-        let before = std::mem::replace(&mut state.nodes[node.0 as usize], next);
+    /// Gives the node at `place` its next state, and remembers the one that it leaves.
+    pub(crate) fn replace_node(&self, state: &mut ModelState, place: usize, next: DynNode) {
+        let before = std::mem::replace(&mut state.nodes[place], next);
         let (memory, nodes) = (&mut state.memory, &state.nodes);
-        memory.record(&self.between, nodes, node, &before);
+        memory.record(&self.between, nodes, place, &before);
     }
 
     /// Updates the environment when a node crashes. Returns `None` if the budget of crashes is used
@@ -373,7 +373,7 @@ impl DynModel {
             return None;
         }
         let mut next = last.clone();
-        self.replace_node(&mut next, node, after.clone());
+        self.replace_node(&mut next, usize::try_from(node.0).ok()?, after.clone());
         if !new.is_empty() {
             next.network = if has_queues {
                 self.enqueue(&last.network, &new)

@@ -66,9 +66,10 @@ fn neither_a_crash_nor_forgetting_hides_a_conflict() {
         (false, &[call(0), call(0)]),
         (true, &[call(0), call(0), call(1)]),
     ] {
-        let script = |second| match forgets {
-            true => vec![Some(1), None, Some(second)],
-            false => vec![Some(1), Some(second)],
+        let script = |second| {
+            let mut script = vec![Some(1), None, Some(second)];
+            script.retain(|value| forgets || value.is_some());
+            script
         };
         assert!(!holds_after(&script(2), path), "{path:?}");
         assert!(holds_after(&script(1), path), "{path:?}");
@@ -78,6 +79,12 @@ fn neither_a_crash_nor_forgetting_hides_a_conflict() {
 #[test]
 fn a_search_finds_a_conflict_within_one_state() {
     model(&[Some(1), Some(2)]).assert_violates(AGREEMENT);
+}
+
+#[test]
+fn the_bounds_of_a_search_say_that_it_does_not_remember() {
+    let bounds = model(&[Some(1)]).bounds().join("; ");
+    assert!(bounds.contains("what they have forgotten"), "{bounds}");
 }
 
 #[test]

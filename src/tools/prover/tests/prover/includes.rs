@@ -91,6 +91,11 @@ fn a_mistake_names_its_own_file_and_line() {
             "there is no vote.spec",
         ),
         (
+            &[("far.spec", "include \"./votes\"")],
+            "far.spec:1",
+            "without a folder",
+        ),
+        (
             &[("twice.spec", "include \"votes\"\ninclude \"votes\"")],
             "twice.spec:2",
             "already",

@@ -88,6 +88,7 @@ pub(super) fn add(suite: &mut Suite) {
             "lease-drift-past-the-bound",
             "the leader's clock loses more than the permitted drift",
         )
+        .changes("settings::lease_ms")
         .breaks(
             LINEARIZABLE,
             reading().limit(|limits| limits.excess_drift = 1),
