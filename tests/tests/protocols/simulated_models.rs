@@ -196,7 +196,9 @@ fn every_model_satisfies_its_properties_in_a_random_run() {
     for protocol in quorate_models::unpinned_registry() {
         // Each model takes another seed, since neighbouring models are much alike.
         for (seed, check) in (0..).zip(&protocol.models) {
-            mistakes.extend(mistake(&protocol, check, Sampling::of(seed..seed + 1)));
+            let in_runs = |count| mistake(&protocol, check, Sampling::of(seed..seed + count));
+            // One run may take no step, which counts as a mistake. A violation stays among more.
+            mistakes.extend(in_runs(1).and_then(|_| in_runs(4)));
         }
     }
     assert!(mistakes.is_empty(), "{}", mistakes.join("\n\n"));

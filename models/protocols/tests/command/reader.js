@@ -4,7 +4,7 @@ const texts = (page, selector) => [...page.querySelectorAll(selector)].filter(on
 const press = (page, key) => page.body.dispatchEvent(new KeyboardEvent("keydown", { key, bubbles: true }));
 const holders = () => texts(trace, ".panes .node").split("|").map(node => node.match(/value: "(.)"/)?.[1] ?? "-").join("");
 
-expect(texts(trace, "figure.bug .marked").includes("CountsOlderTerms") && !texts(trace, "figure").includes("HalfElects"), "the code is this bug's");
+expect(texts(trace, "figure.bug").includes("counts-older-terms") && !texts(trace, "figure").includes("half-elects"), "the code is this bug's");
 trace.querySelector(".tabs [value=details]").click();
 press(trace, "ArrowRight");
 expect(texts(trace, "#place") === "After step 10", "a key steps on from the mistake");

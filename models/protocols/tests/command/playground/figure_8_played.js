@@ -3,7 +3,7 @@
 expect(text("#place") === "After step 7", `the page opens at the mistake: ${text("#place")}`);
 expect(all("#n0[data-acts=wrongly]").length === 1, "the leader is marked");
 expect(log("n0") === "[t1]", `the bug commits the entry: ${log("n0")}`);
-expect(text("figure.bug .marked").includes("CountsOldTerms"), "the bug's code is shown");
+expect(text("figure.bug").includes("commit_whatever_a_majority_holds"), "the bug's code is shown");
 const rule = all("figure.correct span").find(line => line.textContent.includes("let is_of_this_term"));
 const { left, top } = rule.getBoundingClientRect();
 expect(document.elementFromPoint(left + 60, top + 4) === rule, "and beside it the missing rule");

@@ -168,8 +168,8 @@ const HABITS: &[(&str, &str)] = &[
     (
         "module import include instance instantiate isolate object export extends interpret \
          ---- MODULE EXTENDS INSTANCE",
-        "write `include \"NAME\"`, with the quotes, to read another `.spec` file at this place. The \
-         language has no modules, and all actions are exported",
+        "the language has no modules, and all actions are exported. To read another `.spec` file \
+         at this place, write `include \"NAME\"`, with the quotes",
     ),
 ];
 
