@@ -22,7 +22,7 @@ use crate::nodes::input::{DynEnvelope, NodeInput, Outcomes, Turn};
 use crate::nodes::origins;
 use crate::nodes::panics::{Panic, quietly};
 use crate::nodes::watchdog::{Code, Running};
-use crate::values::permutation::{Content, content};
+use crate::values::permutation::{Content, try_content};
 use crate::values::round_trip::{
     Encoding, JournalFault, decode, encoding, replay_journal, round_trip,
 };
@@ -208,8 +208,8 @@ impl<M: Machine> ErasedNode for Hashed<NodeState<M>> {
     }
 
     fn trees(&self) -> [Option<Content>; 2] {
-        let volatile = self.value.up().map(|state| content(&state.volatile));
-        [self.value.durable().map(content), volatile]
+        let volatile = self.value.up().map(|state| try_content(&state.volatile));
+        [self.value.durable().map(try_content), volatile].map(|tree| tree?.ok())
     }
 
     fn with_part(&self, part: usize, bytes: &[u8]) -> Option<DynNode> {

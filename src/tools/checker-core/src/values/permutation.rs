@@ -154,8 +154,12 @@ impl Permutation {
 
 /// The encoding of a value, as a tree.
 pub(crate) fn content<T: Value>(value: &T) -> Content {
-    let content = Serializer::new().serialize(value);
-    content.expect("a value has an encoding")
+    try_content(value).expect("a value has an encoding")
+}
+
+/// As [`content`], for a value that may have none, such as the state of a seeded bug.
+pub(crate) fn try_content<T: Value>(value: &T) -> Result<Content, serde_content::Error> {
+    Serializer::new().serialize(value)
 }
 
 pub(crate) fn node_id(content: &Content) -> Option<NodeId> {
