@@ -36,12 +36,12 @@ pub(super) fn committing_an_old_entry(model: Model) -> Model {
     model.sometimes(name, |state| {
         let leaders = || state.running().filter(|(_, server)| leads(server));
         let has_crashed = |term| {
-            crashed(state).any(|(id, old)| {
-                old.current_term == term && old.voted_for == Some(id) && !old.log.is_empty()
-            })
+            let mut of_term = crashed(state).filter(|(_, old)| old.current_term == term);
+            of_term.any(|(id, old)| old.voted_for == Some(id) && !old.log.is_empty())
         };
-        leaders().any(|(_, new)| {
-            matches!(applied(new)[..], [old, own] if old.term < own.term && has_crashed(old.term))
+        leaders().any(|(_, new)| match applied(new)[..] {
+            [old, own] => old.term < own.term && has_crashed(old.term),
+            _ => false,
         })
     })
 }

@@ -244,9 +244,9 @@ fn of_status(suite: &mut Suite) {
             let memory = &node.before.volatile;
             // It waits until its report has settled, or no two nodes would ever meet.
             if memory.settled.contains(node.machine.me) {
-                node.outputs.retain(|output| {
-                    !matches!(output, Output::Send { to, .. } if !memory.reports.contains_key(to))
-                });
+                let is_lost = |to: &_| !memory.reports.contains_key(to);
+                node.outputs
+                    .retain(|output| !matches!(output, Output::Send { to, .. } if is_lost(to)));
             }
         })
         .breaks(REJOIN, nodes(2));

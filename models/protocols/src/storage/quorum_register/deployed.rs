@@ -103,11 +103,11 @@ pub(super) fn add(suite: &mut Suite) {
         .changes("send_requests")
         .after_step(|node| {
             let next = NodeId((node.machine.me.0 + 1) % 3);
-            let asks = |message: &Message| {
-                matches!(message, Message::Query { .. } | Message::Store { .. })
-            };
             node.outputs.retain(|output| {
-                !matches!(output, Output::Send { to, message } if asks(message) && *to != next)
+                let Output::Send { to, message } = output else {
+                    return true;
+                };
+                *to == next || !matches!(message, Message::Query { .. } | Message::Store { .. })
             });
         })
         .breaks(SERVES_WHILE_PARTITION, writer(3))

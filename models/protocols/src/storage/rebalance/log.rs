@@ -97,23 +97,25 @@ pub(super) fn logged<G: Ghost<Variant<Database>>>(model: Model<G>) -> Model<G> {
     model
         .always_between(AGREE, |node| node.durable().map(Learned::on), agree)
         .always(TRUE, move |state| {
-            state
-                .ghost
-                .answers
-                .iter()
-                .try_for_each(|(call_id, answer)| {
-                    let (node, stage, asked) = (answer.node, answer.stage, proposals.get(call_id));
-                    let durable = state.node(node).and_then(NodeState::durable);
-                    let chosen = durable.and_then(|durable| durable.changes.get(&stage));
-                    require!(
+            for (call_id, answer) in &state.ghost.answers {
+                let (node, stage, asked) = (answer.node, answer.stage, proposals.get(call_id));
+                let durable = state.node(node).and_then(NodeState::durable);
+                let chosen = durable.and_then(|durable| durable.changes.get(&stage));
+                require!(
                     answer.is_chosen == (chosen == asked),
-                    "{node} answers that {} is {}, but after the stage {stage:?} its log has {}.",
+                    "{node} answers that {} is {}, but after the stage {stage:?} \
+                     its log has {}.",
                     in_words(asked),
-                    if answer.is_chosen { "chosen" } else { "not chosen" },
+                    if answer.is_chosen {
+                        "chosen"
+                    } else {
+                        "not chosen"
+                    },
                     in_words(chosen)
                 )
-                .map_err(|why| why.with_calls([*call_id]))
-                })
+                .map_err(|why| why.with_calls([*call_id]))?;
+            }
+            Ok::<(), Evidence>(())
         })
 }
 
@@ -192,21 +194,20 @@ pub(super) fn racing(model: Model<History>) -> Model<History> {
             .get(&(FIRST_CHANGE + 1))
             .is_some_and(|answer| answer.is_chosen == is_chosen)
     };
+    let prefix = "the join is announced, n3 has its keys and proposes the switch, and n1 \
+                  proposes to abort";
     model
-    .begins_after(
-        "the join is announced, n3 has its keys and proposes the switch, and n1 proposes to abort",
-        RACE,
-    )
-    .except(OVER)
-    .never(kind!(call Call::Change))
-    .never(kind!(deliver Message::Chunk))
-    .never(kind!(deliver Message::Ready))
-    .sometimes(observed("the abort wins"), move |seen| {
-        answers(seen.ghost, true)
-    })
-    .sometimes(observed("the switch wins"), move |seen| {
-        answers(seen.ghost, false)
-    })
+        .begins_after(prefix, RACE)
+        .except(OVER)
+        .never(kind!(call Call::Change))
+        .never(kind!(deliver Message::Chunk))
+        .never(kind!(deliver Message::Ready))
+        .sometimes(observed("the abort wins"), move |seen| {
+            answers(seen.ghost, true)
+        })
+        .sometimes(observed("the switch wins"), move |seen| {
+            answers(seen.ghost, false)
+        })
 }
 
 /// True if the spare has never started, and the log has chosen both its join and the abort.

@@ -161,10 +161,13 @@ pub(super) fn accused(bounds: &Bounds<Follower, (), Limits>) -> Followers {
 pub(super) fn held_up_by_byzantine_peer(model: Followers) -> Followers {
     let name = "a Byzantine client makes the other wait for the proof of an outdated head";
     model.sometimes(name, |state| {
-        state.nodes().any(|node| matches!(node, NodeState::Byzantine))
-            && state.durable_states().any(|(_, disk)| {
-                matches!(&disk.trust, Trust::Unproven(theirs) if theirs.size < disk.head.size)
-            })
+        let mut disks = state
+            .durable_states()
+            .map(|(_, disk)| (&disk.trust, disk.head.size));
+        state
+            .nodes()
+            .any(|node| matches!(node, NodeState::Byzantine))
+            && disks.any(|(trust, size)| matches!(trust, Trust::Unproven(old) if old.size < size))
     })
 }
 

@@ -92,19 +92,20 @@ pub(super) fn snapshots_match_the_log<M: HasServer, G: HasHistory<M>>(
         index: Index(0),
         membership: Membership::of(first),
     };
-    running(snapshot).try_for_each(|Running { id, durable, volatile }| {
+    running(snapshot).try_for_each(|node| {
+        let (id, durable, volatile) = (node.id, node.durable, node.volatile);
         let (last, store) = (durable.snapshot.position.index, &durable.snapshot.store);
         let due = committed_store(history, id, last, clients_max)?;
         require!(
             *store == due,
-            "The snapshot of {id} has {store:?}, but the entries up to index {last:?} result in \
-             {due:?}."
+            "The snapshot of {id} has {store:?}, but the entries up to index {last:?} \
+             result in {due:?}."
         )?;
         let (members, due) = (durable.snapshot.members, latest_change(committed(last)));
         require!(
             members == due,
-            "The snapshot of {id} has the {}, but the entries up to index {last:?} result in the \
-             {}.",
+            "The snapshot of {id} has the {}, but the entries up to index {last:?} \
+             result in the {}.",
             in_words(members.unwrap_or(initial)),
             in_words(due.unwrap_or(initial))
         )?;
