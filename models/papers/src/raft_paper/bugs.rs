@@ -86,7 +86,7 @@ fn of_figure_8(suite: &mut Suite) {
             "figure-8-counted",
             "Figure 8: a leader counts copies to commit an entry of an earlier term",
         )
-        .changes("advance_commit_index")
+        .changes("advance_commit_index#is_of_this_term")
         .after_step(commit_whatever_a_majority_holds)
         .breaks(STATE_MACHINE_SAFETY, two_writes());
     table

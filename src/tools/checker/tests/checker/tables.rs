@@ -167,7 +167,14 @@ fn a_row_may_check_a_reduction() {
 fn the_function_that_a_bug_changes_is_found_only_by_its_exact_name() {
     let mut suite = Suite::named("tickets", "");
     let mut table = suite.table(model);
-    let paths = ["on_call", "Tickets::on_call", "Other::on_call", "on_cal"];
+    let paths = [
+        "on_call",
+        "Tickets::on_call",
+        "Other::on_call",
+        "on_cal",
+        "Tickets::on_call#node",
+        "Tickets::on_call#nod",
+    ];
     for path in paths {
         table.bug(path, "").changes(path).breaks(UNIQUE, twice());
     }
@@ -175,7 +182,7 @@ fn the_function_that_a_bug_changes_is_found_only_by_its_exact_name() {
     let exists = |bug| suite.function_changed_by(bug).unwrap().exists(&sources);
     let found: Vec<bool> = suite.bugs.iter().map(exists).collect();
     // The history below has a function `on_call` too.
-    assert_eq!(found, [false, true, false, false]);
+    assert_eq!(found, [false, true, false, false, true, false]);
 }
 
 /// A history that judges each call as it records it.

@@ -18,12 +18,17 @@ pub struct Function {
     pub owner: Option<String>,
     /// The name of the function.
     pub name: String,
+    /// A variable of the function, if the lines that name it are to be marked.
+    pub variable: Option<String>,
 }
 
 impl Function {
     /// The function with this `path`, such as `log::Log::append`, which begins in the module of the
-    /// file `source`.
+    /// file `source`. The path may end with `#` and a variable.
     pub fn at(source: &str, path: &str) -> Self {
+        let (path, variable) = path
+            .split_once('#')
+            .map_or((path, None), |(path, variable)| (path, Some(variable)));
         let mut segments: Vec<&str> = path.split("::").collect();
         let name = segments.pop().unwrap_or_default().to_owned();
         let owner = segments.pop_if(|last| last.starts_with(char::is_uppercase));
@@ -46,10 +51,11 @@ impl Function {
             file: file.with_extension("rs").to_string_lossy().into_owned(),
             owner: owner.map(str::to_owned),
             name,
+            variable: variable.map(str::to_owned),
         }
     }
 
-    /// True if the file has exactly one such function.
+    /// True if the file has exactly one such function, and that has the variable.
     pub fn exists(&self, sources: &Sources) -> bool {
         self.quote(sources).is_some()
     }
@@ -62,7 +68,13 @@ impl Function {
             function.name == self.name && (self.owner.is_none() || function.owner == self.owner)
         });
         let only = functions.next().filter(|_| functions.next().is_none())?;
-        Some(file.quote(&only.lines, &[], &[]))
+        let names = file.outline.names_in(&only.lines).iter();
+        let marked: Vec<_> = names
+            .filter(|name| Some(&name.text) == self.variable.as_ref())
+            .map(|name| name.line..name.line + 1)
+            .collect();
+        let is_found = self.variable.is_none() || !marked.is_empty();
+        is_found.then(|| file.quote(&only.lines, &marked, &[]))
     }
 }
 
@@ -104,6 +116,7 @@ mod tests {
                 file: file.to_owned(),
                 owner: owner.map(str::to_owned),
                 name: "f".to_owned(),
+                variable: None,
             };
             assert_eq!(Function::at(source, path), expected);
         }

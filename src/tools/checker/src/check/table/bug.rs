@@ -171,7 +171,8 @@ impl<M: Machine, T> Bug<M, T> {
     /// Names the correct function in which a programmer would make this mistake. A counterexample
     /// shows it beside the bug. The path begins at the [source](crate::check::Suite::source) of the
     /// suite, as in `on_store`, `Log::append`, `election::on_vote` or `super::lease::on_grant`.
-    /// After `self::`, it begins at the module that declares the suite.
+    /// After `self::`, it begins at the module that declares the suite. To mark the lines that name
+    /// a variable, end the path with it, as in `on_vote#is_newer`.
     pub fn changes(mut self, function: &'static str) -> Self {
         self.parts.function = Some(function);
         self
