@@ -169,7 +169,7 @@ fn a_saved_counterexample_is_printed_and_replayed() {
 
     // The correct register stands for the fixed code. Its reader writes back before it answers.
     // Not every counterexample is possible with it, so the test brings its own.
-    let fixed = include_str!("two-gets-at-one-node.txt").replacen(
+    let fixed = include_str!("saved/two-gets-at-one-node.txt").replacen(
         "quorum_register/no-write-back",
         "quorum_register/two-gets",
         1,

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_checker::drawing::diagram::{Cell, Diagram, Line, Piece};
-use quorate_checker::drawing::{BrokenRule, Counterexample, Node, Status, Step};
+use quorate_checker::drawing::{BrokenRule, Counterexample, Node, PropertyKind, Status, Step};
 use quorate_models::ROOT;
 use serde_json::{Value, json};
 
@@ -349,6 +349,45 @@ fn a_history_that_is_not_linearizable_has_a_wrong_reply_and_the_allowed_ones() {
         "strong_store/unknown-reported-as-failed",
     ];
     assert_eq!(unexplained, without_refuted_order);
+}
+
+#[test]
+fn a_history_names_its_retries_and_the_property_that_marks_a_reply() {
+    for (page, words) in [
+        ("raft/forgets-sessions", "a retry of step 4"),
+        ("raft/forgets-sessions", "attempt got Replied(Value(1))."),
+        ("raft/id-conflict-ignored", "with the request id of step 4"),
+        ("database/commit-forgets-ballot", "the property forbids"),
+        ("database/commit-forgets-ballot", "“strictly linearizable”"),
+        ("database/accepts-lower-ballot", "return Done. Allowed"),
+    ] {
+        let html = std::fs::read_to_string(SITE.join(format!("{page}.html"))).unwrap();
+        assert!(html.contains(words), "{page}: {words}");
+    }
+}
+
+#[test]
+fn a_missed_goal_names_the_nodes_that_stay_down_and_those_that_it_concerns() {
+    let mut with_nodes_down = 0;
+    for run in runs() {
+        let Some(suffix) = &run.fair_suffix else {
+            continue;
+        };
+        let kind = run.property.as_ref().unwrap().kind;
+        if kind != PropertyKind::Recovers || suffix.failure.is_some() || run.is_timed {
+            continue;
+        }
+        let name = format!("{}/{}", run.protocol, run.model);
+        for node in &suffix.down {
+            assert!(run.headline.contains(&format!(" n{node}")), "{name}");
+            assert!(!run.headline.contains("all faults end"), "{name}");
+        }
+        with_nodes_down += usize::from(!suffix.down.is_empty());
+        let evidence = format!(" {}", Diagram::of(&run).evidence.join(" "));
+        let is_named = |node| evidence.contains(&format!(" n{node}"));
+        assert!((0..run.nodes.len()).any(is_named), "{name}:{evidence}");
+    }
+    assert!(with_nodes_down > 30, "{with_nodes_down}");
 }
 
 /// In Figure 8 the bug acts once more at the end, when the entry is lost already.

@@ -18,8 +18,12 @@ pub(super) struct Explorer {
 
 impl Explorer {
     pub(super) fn start(arguments: &str) -> Self {
+        Self::start_at("127.0.0.1:0", arguments)
+    }
+
+    pub(super) fn start_at(address: &str, arguments: &str) -> Self {
         let mut command = Command::new(env!("CARGO_BIN_EXE_model"));
-        command.args(["explore", "--address", "127.0.0.1:0"]);
+        command.args(["explore", "--address", address]);
         command.args(arguments.split(' ')).stdout(Stdio::piped());
         // This exists before anything can panic, so that the process is killed then too.
         let mut explorer = Self {
@@ -107,8 +111,7 @@ fn the_controls_of_stateright_work_or_say_why_not_in_a_browser() {
         include_str!("explorer/controls.js"),
     );
     const SAVED_BY_HAND: &str = "return (await fetch('.save/?from=start')).text();";
-    let assertion =
-        "expect(one('.main-flex button').disabled && all('#no-search')[0], 'no search');";
+    let assertion = "expect(one('.main-flex button').closest('details').hidden, 'no search');";
     let mut browser = Browser::start();
     let saved = run_in(&mut browser, "quorum_register", SAVED_BY_HAND);
     let file = tempfile::Builder::new().suffix(".txt").tempfile().unwrap();

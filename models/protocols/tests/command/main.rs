@@ -5,8 +5,11 @@ mod browser;
 mod commands;
 mod counterexamples;
 mod explorer;
+mod offers;
+mod one_run;
 mod playground;
 mod recording;
+mod server;
 mod without_state_views;
 
 use std::collections::{BTreeMap, BTreeSet};

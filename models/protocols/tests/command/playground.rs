@@ -1,16 +1,14 @@
 //! Runs that a reader plays and continues, in a browser and by the questions that the page asks.
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
 
 use quorate_checker::model::Rng;
 use serde_json::Value;
 
+use super::between;
 use super::browser::Browser;
 use super::explorer::{Explorer, run_in, visit};
-use super::{between, model};
+use super::server::{Server, frames, items, protocols, replay};
 
 /// The protocols whose playgrounds have no choice of client requests, each with the reason.
 const WITHOUT_CHOICE: [(&str, &str); 3] = [
@@ -23,54 +21,6 @@ const WITHOUT_CHOICE: [(&str, &str); 3] = [
 pub(super) const FIGURE_8: &str = "../../tests/traces/raft_paper/figure-8-counted.txt";
 const HELPERS: &str = include_str!("playground/helpers.js");
 
-/// A running `explore`, which is asked without a browser.
-struct Server {
-    _explorer: Explorer,
-    address: String,
-    /// The folder of the model with which it opens.
-    first: String,
-}
-
-impl Server {
-    fn start(protocol: &str) -> Self {
-        let explorer = Explorer::start(protocol);
-        let [address, first] = [2, 3].map(|at| explorer.url.split('/').nth(at).unwrap().to_owned());
-        Self {
-            _explorer: explorer,
-            address,
-            first,
-        }
-    }
-
-    /// The answer at `/PATH`, or `None` if it says that a step is not possible.
-    fn try_ask(&self, path: &str) -> Option<String> {
-        let mut connection = TcpStream::connect(&self.address).unwrap();
-        let request = format!("GET /{path} HTTP/1.0\r\n\r\n");
-        connection.write_all(request.as_bytes()).unwrap();
-        let mut answer = String::new();
-        connection.read_to_string(&mut answer).unwrap();
-        let (head, body) = answer.split_once("\r\n\r\n").unwrap();
-        if head.starts_with("HTTP/1.0 409") {
-            return None;
-        }
-        assert!(head.starts_with("HTTP/1.0 200"), "{path}: {answer}");
-        Some(body.to_owned())
-    }
-
-    fn ask(&self, path: &str) -> Value {
-        serde_json::from_str(&self.try_ask(path).expect(path)).unwrap()
-    }
-}
-
-fn items(list: &Value) -> &[Value] {
-    list.as_array().unwrap()
-}
-
-fn protocols() -> impl Iterator<Item = &'static str> {
-    let registry = quorate_models::unpinned_registry().into_iter();
-    registry.map(|protocol| protocol.name)
-}
-
 /// Opens the page that `explore` has for these arguments, and runs a script there.
 #[track_caller]
 fn play(arguments: &str, script: &str) -> Value {
@@ -79,23 +29,6 @@ fn play(arguments: &str, script: &str) -> Value {
         arguments,
         &[HELPERS, script].concat(),
     )
-}
-
-/// The frames of a drawing: the boot, and then the steps.
-fn frames(drawing: &Value) -> Value {
-    let html = drawing["html"].as_str().unwrap();
-    let (_, rest) = html.split_once("<script type=application/json>").unwrap();
-    serde_json::from_str(rest.split_once("</script>").unwrap().0).unwrap()
-}
-
-/// Replays a saved path, and returns the exit status with the printed verdict.
-fn replay(saved: &Value) -> (Option<i32>, String) {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("played.txt");
-    fs::write(&file, saved.as_str().unwrap()).unwrap();
-    let output = model(&format!("replay {}", file.display()));
-    let verdict = String::from_utf8(output.stdout).unwrap();
-    (output.status.code(), verdict)
 }
 
 /// Takes every eighth seeded bug of each protocol, and with `DEEP=1` all of them.
@@ -198,8 +131,8 @@ fn each_protocol_offers_a_choice_of_calls_that_raise_no_false_alarm() {
             moves += &format!("{}.", answer["move"].as_str().unwrap());
             in_flight.extend(sent_in(&answer["run"]));
             offer = answer["offer"].take();
-            for property in items(&offer["properties"]) {
-                assert_eq!(property[1], true, "{protocol}: {property}");
+            for property in items(&answer["properties"]) {
+                assert_eq!(property["verdict"], "holds", "{protocol}: {property}");
             }
         }
         // A replay must draw the same client requests again.
@@ -254,6 +187,41 @@ fn a_reload_restores_every_screen_in_a_browser() {
         }
         assert_eq!(screens.len(), count, "each change has an effect");
     });
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn both_halves_show_one_run_after_each_kind_of_move_in_a_browser() {
+    play(FIGURE_8, include_str!("playground/halves.js"));
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn a_refusal_says_whom_to_ask_and_a_reply_stays_in_a_browser() {
+    play("raft_paper", include_str!("playground/replies.js"));
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn the_page_waits_for_a_server_that_has_stopped_in_a_browser() {
+    let mut browser = Browser::start();
+    let first = Explorer::start(FIGURE_8);
+    let address = first.url.split('/').nth(2).unwrap().to_owned();
+    browser.open(&first.url);
+    let mut run = |script: &str| browser.run(&[HELPERS, script].concat());
+    run("");
+    drop(first);
+    run("one('#step-3').click(); one('#n2').click();
+        await until('it says so', () => text('#offline').includes('has stopped'));
+        expect(text('#notice') === '', 'and only once');
+        window.isStopped = true;");
+    let _second = Explorer::start_at(&address, FIGURE_8);
+    run(
+        "expect(isStopped && text('#offline') === '', 'the same page has recovered');
+        await click('#menu button', 'Crash');
+        expect(text('#step-4 .label') === 'n2 crashes', 'and goes on');",
+    );
+    browser.open("about:blank");
 }
 
 #[test]

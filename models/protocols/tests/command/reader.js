@@ -28,6 +28,12 @@ expect(search("Figure 8")[0] === "raft/figure-8-counted.html", "Figure 8 is foun
 expect(search("stale read").slice(0, 5).includes("raft/reads-unconfirmed.html"), "a symptom is found");
 expect(search("hashicorp/raft 695").join() === "raft/never-steps-down.html", "a real bug is found");
 expect(search("hashicorp/raft 69").length === 0, "and no other number");
+for (const [form, other] of [["linearizability", "linearizable"], ["partitioned", "partitions"], ["election", "elected"]]) {
+  expect(search(form).length > 0 && search(form).length === search(other).length, `${form} is found as ${other} is`);
+}
+for (const [words, protocol] of [["2pc", "two_phase_commit"], ["ABD", "quorum_register"], ["VR protocol", "vsr"], ["Dynamo", "database"]]) {
+  expect(search(words).some(link => link.startsWith(`${protocol}/`)), `${words} leads to ${protocol}`);
+}
 
 for (const page of pages) {
   page.querySelectorAll(".step").forEach(() => press(page, "ArrowRight"));

@@ -1,5 +1,5 @@
 //! A model as a [`stateright::Model`], by the plain definition of a step: states are the values
-//! themselves, and actions have names. stateright's Explorer shows this model.
+//! themselves, and actions have names. stateright's Explorer searches this model.
 //!
 //! A check gives stateright the [compiled form](crate::engine) of the model instead, which is many
 //! times faster.
@@ -20,8 +20,6 @@ pub struct PlainModel {
     model: DynModel,
     /// A bit for each property that already has a counterexample or an example.
     decided: AtomicU64,
-    /// The text of a step in the Explorer: see [`PlainModel::with_step_text`].
-    step_text: fn(&DynModel, &ModelState, &Action) -> String,
 }
 
 impl PlainModel {
@@ -30,15 +28,7 @@ impl PlainModel {
         Self {
             model: model.into(),
             decided: AtomicU64::new(0),
-            step_text: sentence_in,
         }
-    }
-
-    /// Sets the text that stateright's Explorer shows for an action in a state. The default is one
-    /// sentence that names the action.
-    #[must_use]
-    pub fn with_step_text(self, step_text: fn(&DynModel, &ModelState, &Action) -> String) -> Self {
-        Self { step_text, ..self }
     }
 
     /// The model that was given to [`PlainModel::new`].
@@ -83,7 +73,7 @@ impl Model for PlainModel {
 
     fn format_step(&self, last: &ModelState, action: Action) -> Option<String> {
         self.model.apply(last, &action)?;
-        Some((self.step_text)(&self.model, last, &action))
+        Some(sentence_in(&self.model, last, &action))
     }
 
     fn properties(&self) -> Vec<Property<Self>> {

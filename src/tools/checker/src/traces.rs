@@ -4,8 +4,10 @@
 
 pub mod counterexample;
 pub(crate) mod good_run;
+pub(crate) mod judged_run;
 pub(crate) mod members;
 pub(crate) mod order;
 pub(crate) mod origin;
+pub(crate) mod saved_steps;
 pub mod saved_trace;
 pub mod trace;

@@ -127,6 +127,46 @@ pub fn name(text: &str) -> String {
     }
 }
 
+/// The last of the variants in a [`name`], such as `Append` for `Raft:Append`.
+pub(crate) fn innermost(mut name: &str) -> &str {
+    while let Some((outer, inner)) = name.split_once(':')
+        && outer == leading_name(outer)
+        && !leading_name(inner).is_empty()
+    {
+        name = inner;
+    }
+    name
+}
+
+/// The value of a field, inside any variants that wrap its struct. An absent value counts as none.
+pub(crate) fn field<'a>(text: &'a str, key: &str) -> Option<&'a str> {
+    let mut fields = unwrapped(text, false).1.children.into_iter();
+    let found = fields.find(|child| child.key == key && !child.is_absent());
+    found.map(|child| child.text)
+}
+
+/// Removes the variants that wrap each of the `values`, and so do not tell them apart.
+pub(crate) fn without_common_wrappers(values: &mut [String]) {
+    let split = |text: &String| {
+        let tree = Tree::parse("", text);
+        let [inner] = tree.children.as_slice() else {
+            return None;
+        };
+        let is_wrapper = tree.tail == ")"
+            && !leading_name(tree.head).is_empty()
+            && leading_name(inner.text).len() > 1;
+        is_wrapper.then(|| (tree.head.to_owned(), inner.text.to_owned()))
+    };
+    while let Some(parts) = values.iter().map(split).collect::<Option<Vec<_>>>()
+        && !parts.is_empty()
+        && parts.iter().all(|(head, _)| *head == parts[0].0)
+    {
+        for (value, (_, inner)) in values.iter_mut().zip(parts) {
+            *value = inner;
+        }
+    }
+}
+
 /// A value as a diagram shows it. `text` is the value as `Debug` prints it.
 pub fn compact(text: &str) -> String {
     plain(text, KEY_VALUE_MAX, Style::Short)
@@ -394,6 +434,26 @@ mod tests {
         assert_eq!(plain(text, 34), "Raft:Append(term=3, log=[Put(…)])");
         assert_eq!(plain(text, 10), "Raft:Appe…");
         assert_eq!(plain("Reply(Value(None)) [call 2]", 80), "Value(None)");
+    }
+
+    #[test]
+    fn a_label_is_the_innermost_variant() {
+        assert_eq!(innermost("Singleton:Lease:Granted"), "Granted");
+        assert_eq!(innermost("n0:1"), "n0:1");
+    }
+
+    #[test]
+    fn only_a_wrapper_that_all_values_share_is_removed() {
+        let unwrap = |texts: [&str; 2]| {
+            let mut values = texts.map(str::to_owned);
+            without_common_wrappers(&mut values);
+            values
+        };
+        let replies = unwrap(["Given(Done)", "Given(Value(None))"]);
+        assert_eq!(replies, ["Done", "Value(None)"]);
+        for kept in [["Ok(Done)", "Err(Done)"], ["Value(None)", "Value(Some(1))"]] {
+            assert_eq!(unwrap(kept), kept);
+        }
     }
 
     #[test]

@@ -390,6 +390,9 @@ pub struct Step {
     pub sent_in: Option<String>,
     /// In a timed cluster, the members that the messages of this step cannot reach.
     pub lost_to: Vec<u64>,
+    /// If a node of a playground refuses a client request at once, the nodes that would not.
+    #[serde(skip)]
+    pub takers: Option<Vec<u64>>,
 }
 
 /// A refinement violation: the reason why a specification does not allow a step.

@@ -8,6 +8,7 @@
 //!   one line, which says so and shows their joint change.
 //! - Long values are shortened last, and two that differ are never shortened to the same words.
 
+mod arrows;
 mod change;
 pub(crate) mod fields;
 mod sentences;
@@ -16,7 +17,7 @@ use std::collections::HashSet;
 use std::ops::Range;
 
 use crate::compact_debug::{KEY_VALUE_MAX, abbreviate};
-use crate::counterexample::{Counterexample, Node, Place, Status, Step, StepKind};
+use crate::counterexample::{AnswerKind, Counterexample, Node, Place, Status, Step, StepKind};
 pub use change::Piece;
 pub use fields::{Clause, Fields};
 use sentences::Values;
@@ -118,6 +119,8 @@ pub struct Row {
     pub sentence: String,
     /// The events that the node emits.
     pub events: Vec<String>,
+    /// As [`Step::answers`].
+    pub answers: Vec<Option<AnswerKind>>,
     /// As [`Step::sources`].
     pub sources: Vec<Place>,
     /// The difference between the states of the node before and after this step.
@@ -208,7 +211,7 @@ impl Diagram {
         let mut diagram = Self {
             lanes: lanes.collect(),
             lines: layout.lines(),
-            arrows: arrows(run, &steps),
+            arrows: arrows::of(run, &steps),
             evidence: sentences::evidence(run),
             rows,
         };
@@ -318,6 +321,7 @@ fn row(
         sentence: sentences::of_step(run, place, input.as_deref()),
         input,
         events,
+        answers: step.answers.clone(),
         sources: step.sources.clone(),
         change: change.unwrap_or_default(),
         statuses: after.iter().map(|node| node.status).collect(),
@@ -493,62 +497,4 @@ fn state(title: &'static str, frame: &Frame<'_>, hidden: &HashSet<Fields>) -> Op
         pieces
     }));
     (!cells.is_empty()).then_some(Line::State { title, cells })
-}
-
-/// An arrow for each message that arrives, and for each that never does.
-fn arrows(run: &Counterexample, steps: &[&Step]) -> Vec<Arrow> {
-    let mut arrows = Vec::new();
-    let mut add = |from, to, message: &str, sent, received| {
-        if let Some((from, to)) = lane(run, from).zip(lane(run, to)) {
-            arrows.extend((from != to).then(|| Arrow {
-                from,
-                to,
-                sent,
-                received,
-                name: crate::compact_debug::name(message),
-            }));
-        }
-    };
-    for (place, step) in steps.iter().enumerate() {
-        if let (Some(from), Some(to), Some(message)) = (step.sender(), step.node, &step.input) {
-            let sent = run.sender_of(place).unwrap_or(place);
-            add(from, to, message, sent, Some(place));
-        }
-    }
-    // A fair schedule loses nothing, though the steps in which its messages arrive may be omitted.
-    // And the messages of the last step have had no time to arrive.
-    // A run that neither violates nor reaches a property leaves out the messages that would change
-    // nothing. The members of a timed cluster say for themselves which messages are lost.
-    let may_be_lost = match &run.fair_suffix {
-        _ if run.is_timed => steps.len(),
-        _ if run.property.is_none() => 0,
-        Some(suffix) if suffix.delivers && suffix.partition.is_none() => 0,
-        Some(_) => run.prefix.len() + run.steps.len(),
-        None => steps.len().saturating_sub(1),
-    };
-    for (place, step) in steps.iter().enumerate().take(may_be_lost) {
-        let Some((from, result)) = step.node.zip(step.result.as_ref()) else {
-            continue;
-        };
-        for sent in &result.sent {
-            for &to in &sent.to {
-                let receives = |later: &&Step| {
-                    later.sender() == Some(from)
-                        && later.node == Some(to)
-                        && later.input.as_ref() == Some(&sent.message)
-                };
-                // A Byzantine node hears every message without a step.
-                let receiver = lane(run, to).map(|index| run.nodes[index].status);
-                let is_lost = if run.is_timed {
-                    step.lost_to.contains(&to)
-                } else {
-                    receiver != Some(Status::Byzantine) && !steps[place + 1..].iter().any(receives)
-                };
-                if is_lost {
-                    add(from, to, &sent.message, place, None);
-                }
-            }
-        }
-    }
-    arrows
 }

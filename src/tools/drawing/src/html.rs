@@ -6,6 +6,7 @@ mod fields;
 mod frames;
 mod history;
 mod panel;
+mod retries;
 mod sequence;
 
 use crate::code::Code;

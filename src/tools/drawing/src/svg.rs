@@ -4,7 +4,7 @@
 //! width is known here. Lengths are pixels. A *fold* (a group of routine steps) stays collapsed
 //! into one line.
 
-use crate::counterexample::{Counterexample, Status, StepKind};
+use crate::counterexample::{AnswerKind, Counterexample, Status, StepKind};
 use crate::diagram::{Arrow, Cell, Diagram, Line, Piece, Row};
 use crate::escape;
 use crate::state_view::Tile;
@@ -230,8 +230,12 @@ impl Canvas<'_> {
         }
         self.words(class, &row.sentence);
         self.pieces(None, &row.change);
-        for event in &row.events {
-            self.words("event", &format!("⇒ {event}"));
+        for (at, event) in row.events.iter().enumerate() {
+            let class = match row.answers.get(at).copied().flatten() {
+                Some(AnswerKind::Refused | AnswerKind::Unknown) => "soft",
+                Some(AnswerKind::Reply) | None => "event",
+            };
+            self.words(class, &format!("⇒ {event}"));
         }
         for charge in &row.mistake {
             self.words("charge", &format!("▲ {}", charge.text));

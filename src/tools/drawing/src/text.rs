@@ -276,12 +276,23 @@ fn add_node(page: &mut Page, name: &str, node: &Node) {
 /// The numbered steps of a [`page`]. Each is a list of unwrapped lines: the step's sentence, and
 /// then its [`effects`].
 pub fn steps(page: &str) -> Vec<Vec<String>> {
+    let all = steps_with_ids(page).into_iter();
+    let numbered = all.filter(|(id, _)| id.parse::<usize>().is_ok());
+    numbered.map(|(_, lines)| lines).collect()
+}
+
+/// As [`steps`], with the id of each, and with those whose ids are such as `p3`, `r13`, `5.2` or a
+/// dash.
+pub fn steps_with_ids(page: &str) -> Vec<(String, Vec<String>)> {
+    let is_id = |id: &str| {
+        let mut numbers = id.strip_prefix(['p', 'r']).unwrap_or(id).split('.');
+        id == "-" || numbers.all(|number| number.parse::<usize>().is_ok())
+    };
     let mut found = Vec::new();
     let mut lines = page.lines().peekable();
     while let Some(line) = lines.next() {
-        // The numbers themselves do not matter, so that a step can be deleted by hand.
         let numbered = line.trim_start().split_once("  ");
-        let Some((_, first)) = numbered.filter(|(id, _)| id.parse::<usize>().is_ok()) else {
+        let Some((id, first)) = numbered.filter(|(id, _)| is_id(id)) else {
             continue;
         };
         let mut step = vec![first.to_owned()];
@@ -293,7 +304,7 @@ pub fn steps(page: &str) -> Vec<Vec<String>> {
         }
         let mut step: Vec<String> = step.iter().map(|line| with_single_spaces(line)).collect();
         step.retain(|line| !COMMENTS.iter().any(|start| line.starts_with(start)));
-        found.push(step);
+        found.push((id.to_owned(), step));
     }
     found
 }
@@ -303,6 +314,8 @@ pub fn steps(page: &str) -> Vec<Vec<String>> {
 pub fn head(page: &str) -> String {
     let lines = page.trim_start().lines();
     let comments = lines.map_while(|line| line.strip_prefix("# "));
+    // A reader may have put notes above it.
+    let comments = comments.skip_while(|line| !line.contains('/'));
     with_single_spaces(&comments.collect::<Vec<_>>().join(" "))
 }
 

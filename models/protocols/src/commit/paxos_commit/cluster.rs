@@ -10,7 +10,9 @@ use quorate_protocols::commit::two_phase_commit::VOTING_MAX;
 use quorate_protocols::commit::two_phase_commit::client::Request;
 
 use super::refinement;
-use crate::commit::two_phase_commit::atomic_commit::{TINY_VOTING_MAX, any_call, participants};
+use crate::commit::two_phase_commit::atomic_commit::{
+    TINY_VOTING_MAX, any_call, calls_on_one_key, participants,
+};
 use crate::commit::two_phase_commit::history::History;
 use crate::common::prelude::*;
 
@@ -70,6 +72,7 @@ pub(super) fn model(bounds: &CommitBounds) -> Model {
         .state_view(crate::commit::state_view::of_paxos_commit)
         .contacts(coordinators)
         .random_calls(move |draw| any_call(draw, participants))
+        .playground_calls(move |id| calls_on_one_key(id, participants))
         .random_settings(|rng, node| node.voting_max = rng.any_of(TINY_VOTING_MAX))
         .refines(refinement())
 }

@@ -70,6 +70,39 @@ pub(crate) fn any_call(draw: &mut Draw, participants: NodeSet) -> Call {
     transaction(draw, chosen, keys)
 }
 
+/// The requests of a playground, which all meet on *x*: a transaction of each set of
+/// `participants`, a read, and a veto with its lifting.
+pub(crate) fn calls_on_one_key(call_id: CallId, participants: NodeSet) -> Vec<Call> {
+    let mut sets = vec![NodeSet::EMPTY];
+    for node in participants {
+        for mut set in sets.clone() {
+            set.insert(node);
+            sets.push(set);
+        }
+    }
+    let begin = |set: NodeSet| Call::Begin {
+        call_id,
+        branches: writes_of(&call_id.to_string(), set),
+    };
+    let mut calls: Vec<Call> = sets.into_iter().skip(1).map(begin).collect();
+    let key = || "x".to_owned();
+    calls.extend([
+        Call::Get {
+            call_id,
+            key: key(),
+        },
+        Call::Veto {
+            call_id,
+            key: key(),
+        },
+        Call::Allow {
+            call_id,
+            key: key(),
+        },
+    ]);
+    calls
+}
+
 /// A transaction that writes its id under one of the `keys` at each of the `participants`. `draw`
 /// supplies the random choices.
 pub(super) fn transaction(draw: &mut Draw, participants: NodeSet, keys: &[&str]) -> Call {

@@ -5,8 +5,8 @@ use quorate_protocols::commit::two_phase_commit::client::Request;
 use quorate_protocols::commit::two_phase_commit::{Call, Commit, Timer};
 
 use super::atomic_commit::{
-    AC5, CALLS_RETURN, FINISHED, TINY_VOTING_MAX, UNDER_PARTITIONS, any_call, local_call,
-    participants, then_commits, transaction, with_properties,
+    AC5, CALLS_RETURN, FINISHED, TINY_VOTING_MAX, UNDER_PARTITIONS, any_call, calls_on_one_key,
+    local_call, participants, then_commits, transaction, with_properties,
 };
 use super::history::{AC3, History, Orphans, READS, VETO};
 use super::refinement;
@@ -35,6 +35,7 @@ pub(super) fn model(bounds: &Bounds<Commit, Request>) -> Model {
         .state_view(crate::commit::state_view::of_two_phase_commit)
         .contacts(if others.is_empty() { all } else { others })
         .random_calls(move |draw| any_call(draw, participants))
+        .playground_calls(move |id| calls_on_one_key(id, participants))
         .random_settings(|rng, node| node.voting_max = rng.any_of(TINY_VOTING_MAX))
         .refines(refinement());
     with_properties(model, bounds.requests().count())

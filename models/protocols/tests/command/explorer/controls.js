@@ -20,14 +20,14 @@ toggle("Current state?");
 expect(text("#properties") === "", "and can be hidden");
 
 toggle("Per-state?");
-const verdicts = () => all(".path-list a").slice(1).map(link => link.dataset.verdict);
-await until("each state has a verdict", () => verdicts().every(Boolean));
+const verdicts = () => all(".path-list a").map(link => link.dataset.verdict);
+await until("each state has a verdict", () => verdicts().length > 0 && verdicts().every(Boolean));
 expect(verdicts()[0] === "✓" && verdicts().at(-1) === "⚠", "the first is safe, and the last is not");
 toggle("Per-state?");
-expect(!verdicts().some(Boolean), "those can be hidden too");
+await until("those are hidden too", () => !verdicts().some(Boolean));
 
 const last = text("#place");
-document.body.dispatchEvent(new KeyboardEvent("keydown", { keyCode: 75, bubbles: true }));
+document.body.dispatchEvent(new KeyboardEvent("keydown", { key: "k", bubbles: true }));
 await until("the key k goes back", () => text("#place") !== last);
 
 all(".main-flex button")[0].click();

@@ -1,17 +1,22 @@
 // The means by which the tests in explorer.rs read and use the Explorer's page.
 const texts = selector => all(selector).filter(element => element.checkVisibility()).map(element => element.innerText);
 const text = selector => texts(selector).join("|");
-const violated = () => all("#properties li.violated").map(item => item.textContent);
+const violated = () => all("#properties li:is(.violated, .later)").map(item => item.textContent);
 
-// Waits until the page shows the path in its address, and has all its answers.
+// Waits until the page has all its answers.
 async function settled() {
   for (let polls = 0; ; polls += 1) {
-    expect(polls < 20000, `the page of ${location} never shows its path`);
+    expect(polls < 20000, `the page of ${location} never shows its run`);
     await new Promise(resolve => setTimeout(resolve, 10));
-    const path = location.hash.slice("#/steps".length).split("?")[0];
-    const isShown = app.farthestStep().path === path && explorer.run?.path === path.slice(1);
-    if (isShown && !document.querySelector("[aria-busy=true]")) return;
+    if (explorer.run && !document.querySelector("[aria-busy=true]")) return;
   }
+}
+
+// Opens the list of the run's steps.
+async function listSteps() {
+  one(".path-list").parentElement.open = true;
+  explorer.lower.follow();
+  await settled();
 }
 
 // Clicks the element whose text begins with `words`.

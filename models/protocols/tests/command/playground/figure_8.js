@@ -32,7 +32,8 @@ async function copyOldEntry() {
   await elect("n0", 2, 3);
   await replicate("n0");
   expect(log("n2") === "t1", `a majority holds the entry of term 1: ${log("n2")}`);
-  expect(violated().length === 0, `nothing is violated yet: ${violated()}`);
+  const early = one("#bug").checked ? "each step refines the specification" : "";
+  expect(violated().join() === early, `no harm is done yet: ${violated()}`);
 }
 
 // Part (d): the second leader returns, and replaces that entry.

@@ -22,6 +22,7 @@ use crate::models::builder::reductions::{Obsolete, Steps};
 use crate::models::builder::refinement::Conformance;
 use crate::models::builder::steps::StepProperty;
 use crate::models::mode::Mode;
+use crate::models::playground_calls::PlaygroundCalls;
 use crate::models::prefix::DynStep;
 use crate::models::random_calls::RandomCalls;
 use crate::models::random_settings::RandomSettings;
@@ -96,6 +97,8 @@ pub struct DynModel {
     pub(crate) own_contacts: Vec<Option<NodeSet>>,
     /// The function of [`ClusterModel::random_calls`].
     pub(crate) random_calls: Option<RandomCalls>,
+    /// The function of [`ClusterModel::playground_calls`].
+    pub(super) playground_calls: Option<PlaygroundCalls>,
 
     // The properties, and the assumptions under which they hold.
     pub(crate) ghost: DynGhost,
@@ -262,6 +265,7 @@ impl DynModel {
             contacts,
             own_contacts: Vec::new(),
             random_calls: None,
+            playground_calls: None,
             ghost,
             properties: Vec::new(),
             property_names: PropertyNames {

@@ -57,6 +57,9 @@ pub(crate) struct Menu {
     pub(super) shape: u64,
     /// For each of the model's clients, the nodes at which calls like its own can be made.
     pub(super) contacts: Vec<NodeSet>,
+    /// For each of the model's clients, a seed for each different call that it can draw, or none if
+    /// they are too many to offer.
+    pub(super) seeds: Vec<Vec<u64>>,
     /// An id for each call of a new client.
     pub(super) ids: Vec<CallId>,
 }

@@ -46,7 +46,7 @@ impl From<String> for Evidence {
 /// The sentence names operations by their letters, as a printed history does.
 impl From<Refutation> for Evidence {
     fn from(refutation: Refutation) -> Self {
-        format!("In the history, {refutation}.").into()
+        format!("In the history variable, {refutation}.").into()
     }
 }
 

@@ -352,6 +352,8 @@ struct Schedule<'a> {
     log: Option<Vec<Taken>>,
     /// The reason why the fair suffix was given up. Written only if there is a `log`.
     end: String,
+    /// The refused attempts when the goal was last tested. Written only if there is a `log`.
+    refusals: Vec<Attempt>,
 }
 
 impl<'a> Schedule<'a> {
@@ -390,6 +392,7 @@ impl<'a> Schedule<'a> {
             script_ends: model.ends_of_rounds(&state.environment.clients),
             log,
             end: String::new(),
+            refusals: Vec::new(),
         };
         schedule.state.environment.adversary.retire();
         for (place, id) in (0..model.len()).zip((0..).map(NodeId)) {
@@ -531,6 +534,9 @@ impl<'a> Schedule<'a> {
         while spent <= limit.budget() {
             if !self.settle() {
                 return false;
+            }
+            if self.log.is_some() {
+                self.refusals = self.refused();
             }
             if goal(self) {
                 match steadiness.map_or(Watched::Steady, |steadiness| self.watch(limit, steadiness))
@@ -840,11 +846,7 @@ impl DynModel {
     /// Evaluates an `always` or `recovers` property in a state, and returns the name of the
     /// property that is violated. If the first failing fair suffix violates safety, or a node
     /// panics in it, that is the name of the safety property.
-    pub(crate) fn violated_by(
-        &self,
-        property: &DynProperty,
-        state: &ModelState,
-    ) -> Option<&'static str> {
+    pub fn violated_by(&self, property: &DynProperty, state: &ModelState) -> Option<&'static str> {
         let within = match property.kind {
             Kind::Recovers { within } if !state.environment.is_starting() => within,
             Kind::Always | Kind::Sometimes | Kind::Recovers { .. } | Kind::Eventually => {

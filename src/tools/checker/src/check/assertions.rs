@@ -131,7 +131,12 @@ impl Assertions for DynModel {
             Err(error) => panic!("{name}: {error}"),
         };
         match replayed.ending {
-            Ending::Fails => panic!("{name}: {replayed}\n\n{}", told(&replayed.run)),
+            Ending::Fails => {
+                panic!(
+                    "{name}: {replayed}\n\n{}",
+                    text::counterexample(&replayed.run)
+                )
+            }
             Ending::Differs { step: 1, .. } => {
                 panic!("{name}: {replayed} So it tests nothing: is it a trace of this model?")
             }

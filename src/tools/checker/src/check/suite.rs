@@ -19,6 +19,8 @@ pub struct Suite {
     pub declared_at: &'static Location<'static>,
     /// The file of the protocol's machine: see [`Suite::source`].
     pub source: &'static str,
+    /// Further words for the protocol: see [`Suite::keywords`].
+    pub keywords: &'static [&'static str],
     /// Models in which every property holds.
     pub models: Vec<Check>,
     /// The checks that expect a violation: seeded bugs, and models in which an assumption of the
@@ -38,6 +40,7 @@ impl Suite {
             summary,
             declared_at,
             source: declared_at.file(),
+            keywords: &[],
             models: Vec::new(),
             bugs: Vec::new(),
             soundness_checks: Vec::new(),
@@ -50,6 +53,13 @@ impl Suite {
     #[must_use]
     pub fn source(self, source: &'static str) -> Self {
         Self { source, ..self }
+    }
+
+    /// Gives the words by which the gallery's search also finds the protocol: its other names, such
+    /// as "2PC", the problem that it solves, and the systems that it follows.
+    #[must_use]
+    pub fn keywords(self, keywords: &'static [&'static str]) -> Self {
+        Self { keywords, ..self }
     }
 
     /// The correct function that a seeded bug of this suite changes, if the bug names one.

@@ -74,11 +74,7 @@ pub(super) fn of_file(
     let listener = listen(address)?;
     let ((protocol, check), replayed) = saved_traces::open(registry, file)?;
     saved_traces::warn_of_changes(&replayed);
-    let run = &replayed.run;
-    let copy = check.model().copy_named(&run.model)?;
-    let model = copy.with_forgeries_of(&replayed.path);
-    let property = run.property.as_ref().map(|property| property.name.as_str());
-    let session = Session::new(&run.protocol, model, &replayed.path, property);
+    let session = Session::of_run(protocol.name, replayed.steps);
     serve(
         listener,
         &Catalogue::of_protocol(session, protocol, check, traces),

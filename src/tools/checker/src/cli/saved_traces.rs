@@ -131,8 +131,9 @@ pub(super) fn open<'a>(
 
 /// Says on standard error if what is shown is no longer what was saved.
 pub(super) fn warn_of_changes(replayed: &Replayed) {
-    if replayed.first_change.is_some() || matches!(replayed.ending, Ending::Differs { .. }) {
-        let warning = format!("The code has changed since this run was saved. {replayed}");
+    if replayed.first_change.is_some() || replayed.obstacle.is_some() {
+        let warning =
+            format!("The code, or the file, has changed since this run was saved. {replayed}");
         eprintln!("{}", fit(&warning));
     }
 }

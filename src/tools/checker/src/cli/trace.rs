@@ -11,8 +11,8 @@ use crate::cli::printing::{no_verdict, warn_of_unknown_function};
 use crate::cli::{progress, saved_traces};
 use crate::presentation::export::json;
 use crate::traces::counterexample::describe;
-use crate::traces::good_run;
 use crate::traces::trace::Source;
+use crate::traces::{good_run, saved_steps};
 
 pub(super) fn of_file(
     registry: &[Suite],
@@ -21,7 +21,14 @@ pub(super) fn of_file(
 ) -> Result<ExitCode, String> {
     let (_, replayed) = saved_traces::open(registry, file)?;
     saved_traces::warn_of_changes(&replayed);
-    print(&replayed.run, format);
+    if let TraceFormat::Steps = format {
+        print!(
+            "{}",
+            saved_steps::write(&replayed.steps, &replayed.run.protocol)
+        );
+    } else {
+        print(&replayed.run, format);
+    }
     Ok(ExitCode::SUCCESS)
 }
 

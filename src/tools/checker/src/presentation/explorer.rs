@@ -6,8 +6,8 @@
 //! often for a drawing with states and schedules. It has no setting for any of this.
 //!
 //! So each model's Explorer listens on a private port, and this module is a proxy in front of them.
-//! The proxy adds a script and a style sheet to the page. stateright still keeps the path, and runs
-//! its search. The address of a page is
+//! The proxy adds a script and a style sheet to the page. That script has the only run, and fills
+//! stateright's panes from it. stateright runs its own search. The address of a page is
 //!
 //! ```text
 //! /MODEL/?from=STEP&moves=MOVES&bug=off&step=STEP&pane=PANE#/steps/PATH
@@ -22,8 +22,8 @@
 //! | `.step` | the changes that the last move makes |
 //! | `.offer`, `.forgeries` | the moves that are possible after the run |
 //! | `.save` | the run as the text of a saved counterexample |
-//! | `.properties` | the verdict on every property in the last state of the path |
-//! | `.choices` | the model's steps after the path that change something, by node |
+//! | `.properties` | the verdict on every property after the run, or after its `step` |
+//! | `.next` | the state there, and the steps that could follow |
 //! | `.catalogue` | the protocol's models and seeded bugs |
 //!
 //! The proxy answers one request on each connection, in a thread of its own. It does not use
@@ -33,6 +33,7 @@
 mod catalogue;
 mod game;
 mod models;
+mod next_steps;
 mod offer;
 mod page;
 mod recording;
@@ -155,16 +156,15 @@ fn answer(
         "quorate.css" => return Ok(content("text/css", [html::STYLE, STYLE].concat())),
         "quorate.js" => return Ok(content("text/javascript", [html::SCRIPT, SCRIPT].concat())),
         ".save" => return Ok(content("text/plain", page.save(&address)?)),
-        ".run" => Some(page.run(&address, &catalogue.sources)?),
-        ".step" => Some(page.step(address)?),
-        ".offer" => Some(page.offer(&address)?),
-        ".forgeries" => Some(page.forgeries(&address)?),
-        ".properties" => page.session.properties(link),
-        ".choices" => page.session.choices(link),
-        ".catalogue" => Some(catalogue.list()),
+        ".run" => page.run(&address, &catalogue.sources)?,
+        ".step" => page.step(address)?,
+        ".offer" => page.offer(&address)?,
+        ".forgeries" => page.forgeries(&address)?,
+        ".properties" => page.properties(address)?,
+        ".next" => page.next_steps(address)?,
+        ".catalogue" => catalogue.list(),
         _ => return Ok(forward(page, method, path)?),
     };
-    let value = value.ok_or(PlayError::UnknownAddress)?;
     Ok(content("application/json", value.to_string()))
 }
 
@@ -186,40 +186,36 @@ fn forward(page: &Page<'_>, method: &str, path: &str) -> io::Result<Answer> {
         ),
         (Err(_), None) => ("text/html", body.replace("</body>", END_OF_PAGE)),
         (Err(_), Some((_, "css"))) => ("text/css", body.to_owned()),
-        (Err(_), Some((_, "js"))) => ("text/javascript", within_folder(body)),
+        (Err(_), Some((_, "js"))) => ("text/javascript", adapted(body)),
         (Err(_), Some(_)) => ("text/plain", body.to_owned()),
     };
     Ok(Answer { status, kind, body })
 }
 
-/// Makes stateright's script ask in the folder of its page, and not at the root.
-fn within_folder(script: &str) -> String {
+/// Makes stateright's script ask in the folder of its page, and follow no path of its own.
+fn adapted(script: &str) -> String {
     let script = script.replace("fetch('/.", "fetch('.");
-    script.replace("fetch(`/.", "fetch(`.")
+    let script = script.replace("window.onhashchange = prepareView;", "");
+    script.replace("window.onhashchange();", "")
 }
 
-/// Corrects an answer of the Explorer, which is either its status (an object) or the successors of
-/// a state (a list).
+/// Corrects the status of the Explorer.
 fn complete(session: &Session, mut answer: Value) -> Value {
     if let Some(model) = answer.get_mut("model") {
         *model = json!(session.title());
         mark_violation(session, &mut answer["properties"]);
-    }
-    for state in answer.as_array_mut().into_iter().flatten() {
-        // These are not the verdicts in that state: see the top of this file.
-        state["properties"] = json!([]);
     }
     answer
 }
 
 /// Adds the violation that the check has found to the discoveries of the Explorer's search.
 fn mark_violation(session: &Session, properties: &mut Value) {
-    let (Some(property), Value::Array(properties)) = (&session.violated, properties) else {
+    let (Some(property), Value::Array(properties)) = (session.own.run.known, properties) else {
         return;
     };
-    let link = session.link();
+    let link = &session.own.link;
     // Each property is a list of its kind, its name and the path to its discovery.
-    match properties.iter_mut().find(|listed| listed[1] == *property) {
+    match properties.iter_mut().find(|listed| listed[1] == property) {
         Some(listed) => *listed = json!(["Always", property, link]),
         // The property is missing from the list because stateright is not given `eventually`
         // properties.

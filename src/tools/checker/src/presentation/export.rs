@@ -54,6 +54,8 @@ pub(crate) struct Listed {
     name: &'static str,
     /// A description in one sentence.
     summary: &'static str,
+    /// Further words by which people know the protocol, such as its abbreviation.
+    keywords: Vec<&'static str>,
     /// The place in the source that declares the checks.
     declared_at: Place,
     /// The source file of the protocol's machine.
@@ -111,6 +113,7 @@ impl Listed {
         Self {
             name: protocol.name,
             summary: protocol.summary,
+            keywords: protocol.keywords.to_vec(),
             declared_at: protocol.declared_at.into(),
             source: protocol.source,
             models: protocol.models.iter().map(listed).collect(),

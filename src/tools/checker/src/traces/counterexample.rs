@@ -11,6 +11,7 @@ mod findings;
 mod folding;
 mod hidden_bug;
 mod member_steps;
+mod missed_goal;
 mod narrations;
 mod past;
 mod requests;
@@ -21,6 +22,7 @@ use quorate_checker_core::tooling::{
     Cause, DynModel, DynProperty, Log, failure, recorded_evidence,
 };
 pub use quorate_drawing::Counterexample;
+use quorate_drawing::text::enumeration;
 use quorate_drawing::{FairSuffix, PropertyKind, Step};
 
 use crate::action::Action;
@@ -79,12 +81,15 @@ pub fn describe(
     let is_current = log.as_ref().is_none_or(|log| log.has_history);
     let history = is_current.then_some(&last.environment.ghost);
     let failed = last.environment.failure.as_ref();
+    let idle = log
+        .as_ref()
+        .map_or_default(|log| missed_goal::idle_nodes(model, log));
     let mut run = Counterexample {
         protocol: protocol.to_owned(),
         model: model.name().to_owned(),
         summary: model.summary().to_owned(),
         property: property.map(named),
-        headline: headline(property, path.len(), source, cycle.is_some()),
+        headline: headline(property, path.len(), source, cycle.is_some(), &idle),
         shortest: matches!(source, Source::Search | Source::Property),
         command: property
             .and_then(|property| command(protocol, model.name(), property.name, source)),
@@ -114,7 +119,7 @@ pub fn describe(
         forgeries: model.encode_forgeries(path),
         fair_suffix: log
             .as_ref()
-            .map(|log| describe_fair_suffix(&mut describer, log)),
+            .map(|log| describe_fair_suffix(&mut describer, log, &idle)),
     };
     run.requests = requests::of(&run, model, property, &past, last);
     if let Some(property) = property.filter(|_| run.is_violation()) {
@@ -205,24 +210,33 @@ fn cycle(model: &DynModel, initial: ModelState, path: &[Action]) -> Option<usize
     Some(before.iter().position(|state| state == end)? + 1)
 }
 
+pub(crate) fn steps_in_words(count: usize) -> String {
+    match count {
+        1 => "1 step".to_owned(),
+        count => format!("{count} steps"),
+    }
+}
+
+/// `idle` are the clauses about the nodes that take no part in the fair suffix.
 fn headline(
     property: Option<&DynProperty>,
     steps: usize,
     source: Source,
     has_cycle: bool,
+    idle: &[String],
 ) -> String {
-    let count = match steps {
-        1 => "1 step".to_owned(),
-        count => format!("{count} steps"),
-    };
+    let count = steps_in_words(steps);
     let Some(property) = property else {
         return format!("A run of {count}");
     };
+    let has_partition = !property.permanent_partitions().is_empty();
+    let mut lasting = Vec::from_iter(has_partition.then_some("a partition lasts"));
+    lasting.extend(idle.iter().map(String::as_str));
     let outcome = match property.kind {
         Kind::Always => "violated",
         Kind::Sometimes => "reached",
-        Kind::Recovers { within } if !property.permanent_partitions().is_empty() => {
-            &format!("violated: while a partition lasts, not {within}")
+        Kind::Recovers { within } if !lasting.is_empty() => {
+            &format!("violated: while {}, not {within}", enumeration(&lasting))
         }
         Kind::Recovers { within } => &format!("violated: once all faults end, not {within}"),
         Kind::Eventually => "violated by a fair run",
@@ -243,11 +257,11 @@ fn headline(
     format!("\"{}\" is {outcome}; {lead}{count}{least}", property.name)
 }
 
-fn describe_fair_suffix(describer: &mut Describer<'_>, log: &Log) -> FairSuffix {
-    let running = match log.down.len() {
-        0 => "Every node runs".to_owned(),
-        1 => format!("{} stays down, and the other nodes run", log.down),
-        _ => format!("{} stay down, and the other nodes run", log.down),
+fn describe_fair_suffix(describer: &mut Describer<'_>, log: &Log, idle: &[String]) -> FairSuffix {
+    let running = if idle.is_empty() {
+        "Every node runs".to_owned()
+    } else {
+        format!("{}, the other nodes run", idle.join(", "))
     };
     let faults = match &log.partition {
         Some(partition) => {

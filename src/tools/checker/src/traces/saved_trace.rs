@@ -20,7 +20,9 @@ use crate::engine::example;
 use crate::error::CheckError;
 use crate::property::Kind;
 use crate::state::ModelState;
-use crate::traces::counterexample::{Counterexample, describe};
+use crate::traces::counterexample::Counterexample;
+use crate::traces::judged_run::{JudgedRun, without_unnamed_steps};
+use crate::traces::saved_steps::{self, SavedStep};
 use crate::traces::trace::{self, Source, page};
 
 /// The most states in which the next step is looked for, beyond one for each step. A text that fits
@@ -38,6 +40,10 @@ pub struct Replayed {
     pub run: Counterexample,
     /// The number of the first step that has another effect than in the saved trace.
     pub first_change: Option<usize>,
+    /// All steps that were taken, also those of the network in a playground.
+    pub(crate) steps: JudgedRun,
+    /// A sentence that names the step which is not possible, if there is one.
+    pub(crate) obstacle: Option<String>,
 }
 
 /// The way in which a saved trace ends on the present code.
@@ -68,7 +74,8 @@ pub enum ReplayError {
     /// The header names another number of steps than the text has.
     #[error(
         "the trace has {steps} steps, but its head names another number: if you have removed or \
-         added steps on purpose, correct that number"
+         added steps on purpose, correct that number; a step is a line with its number, two \
+         spaces and its sentence"
     )]
     Miscounted {
         /// The number of steps in the text.
@@ -108,15 +115,20 @@ impl fmt::Display for Replayed {
                     f.write_str(" It fails in the fair schedule that follows those steps.")?;
                 }
             }
-            Ending::Passes => f.write_str("The run passes: its steps violate nothing.")?,
-            Ending::Differs { step, sentence } => write!(
-                f,
-                "The run differs, and violates nothing so far. Step {step} is not possible: \
-                 `{sentence}`."
+            Ending::Passes if self.steps.model.is_playground() => f.write_str(
+                "The run passes: its steps violate nothing. A played run is judged by safety alone.",
             )?,
+            Ending::Passes => f.write_str("The run passes: its steps violate nothing.")?,
+            Ending::Differs { .. } => f.write_str("The run differs, and violates nothing so far.")?,
         }
-        match self.first_change {
-            Some(step) => write!(f, " The first step with another effect is step {step}."),
+        if let Some(obstacle) = &self.obstacle {
+            write!(f, " {obstacle}")?;
+        }
+        match self
+            .first_change
+            .map(|step| &self.steps.after(step).step.id)
+        {
+            Some(id) => write!(f, " The first step with another effect is step {id}."),
             None => Ok(()),
         }
     }
@@ -133,13 +145,9 @@ impl fmt::Display for Replayed {
 /// If the text is no trace, its property does not exist, its settings are no longer drawn, or the
 /// model is not valid.
 pub fn replay(protocol: &str, model: &DynModel, saved: &str) -> Result<Replayed, ReplayError> {
-    let head = text::head(quorate_text::included(saved));
+    let saved = quorate_text::included(saved);
+    let head = text::head(saved);
     let (name, _) = head.split_once(':').ok_or(ReplayError::NoTrace)?;
-    // The rest of a file that was cut short would pass.
-    let steps = text::steps(saved).len();
-    if !head.contains(&format!(" {steps} step")) {
-        return Err(ReplayError::Miscounted { steps });
-    }
     model.validate()?;
     let copy = guarded(|| model.copy_named(name))??;
     // Under other settings, the run could pass although its bug is still there.
@@ -149,91 +157,95 @@ pub fn replay(protocol: &str, model: &DynModel, saved: &str) -> Result<Replayed,
         let drawn = drawn.to_owned();
         return Err(ReplayError::OtherSettings { drawn });
     }
-    let model = &copy.with_encoded_forgeries(&text::forgeries(saved));
-    // In the Explorer, the run of a seeded bug can also violate a property that was set aside.
-    let is_named = |property: &&DynProperty| {
-        head.contains(&with_single_spaces(&format!(
-            "\"{}\" is violated",
-            property.name
-        )))
-    };
-    let other = model.set_aside.iter().find(is_named);
-    let widened = other.map(|property| model.with_property(property));
-    let model = widened.as_ref().unwrap_or(model);
-    let property = model.properties().iter().find(is_named);
+    let model = copy.with_encoded_forgeries(&text::forgeries(saved));
+    let steps = guarded(|| saved_steps::read(&model, saved))?;
+    let steps = steps.map_err(|steps| ReplayError::Miscounted { steps })?;
+    // The run of a seeded bug can also violate a property that was set aside.
+    let mut properties = model.properties().iter().chain(&model.set_aside);
+    let property = properties.find(|property| {
+        let claim = format!("\"{}\" is violated", property.name);
+        head.contains(&with_single_spaces(&claim))
+    });
     if property.is_none() && head.contains("\" is violated") {
-        let known = model
-            .properties()
-            .iter()
-            .map(|property| property.name)
-            .collect();
+        let known = model.properties().iter().map(|one| one.name).collect();
         return Err(ReplayError::UnknownProperty { known });
     }
-    Ok(guarded(|| replay_in(protocol, model, property, saved))?)
+    // A run finds the violations of these by itself, and goes on after them.
+    let property = property.filter(|property| !model.is_aside_and_of_steps(property.name));
+    Ok(guarded(|| replay_in(protocol, &model, property, &steps))?)
 }
 
 fn replay_in(
     protocol: &str,
     model: &DynModel,
     property: Option<&DynProperty>,
-    saved: &str,
+    saved: &[SavedStep],
 ) -> Replayed {
-    let steps = text::steps(saved);
-    let followed = property
-        .and_then(|property| Some((follow(model, property.name, saved)?, Some(property.name))));
-    let (path, violated) = followed.unwrap_or_else(|| {
-        let (path, unsafe_by) = follow_exactly(model, &steps);
-        let is_whole = path.len() == steps.len();
-        let own = property.filter(|property| is_whole && ends_in_violation(model, property, &path));
-        (path, unsafe_by.or(own.map(|property| property.name)))
+    let sentences: Vec<&str> = saved.iter().filter_map(SavedStep::action).collect();
+    let followed = property.filter(|property| property.kind != Kind::Eventually);
+    let followed = followed.and_then(|property| violation(model, property, &sentences, |_| true));
+    let is_followed = followed.is_some();
+    let path = followed.unwrap_or_else(|| follow_exactly(model, &sentences));
+
+    let mut steps = JudgedRun::new(model.clone());
+    let mut actions = path.iter().cloned();
+    for one in saved {
+        match one.action().map(|_| actions.next()) {
+            Some(None) => break,
+            action => steps.push(one.step.clone(), action.flatten()),
+        }
+    }
+    let impossible = saved.get(steps.positions.len());
+    let own = property.filter(|property| {
+        let widened = || model.with_property(property);
+        is_followed || impossible.is_none() && ends_in_violation(&widened(), property, &path)
     });
-    let run = describe(protocol, model, violated, &path, Source::Given);
-    let taken = text::steps(&text::page(&run));
-    let ending = match steps.get(path.len()) {
-        _ if violated.is_some() => Ending::Fails,
-        Some(lines) => Ending::Differs {
-            step: path.len() + 1,
-            sentence: lines.first().cloned().unwrap_or_default(),
+    steps.known = own.map(|property| property.name);
+
+    let sentence = impossible.and_then(SavedStep::action).unwrap_or_default();
+    let ending = match impossible {
+        _ if steps.violation().is_some() => Ending::Fails,
+        Some(_) => Ending::Differs {
+            step: steps.positions.len() + 1,
+            sentence: sentence.to_owned(),
         },
         None => Ending::Passes,
     };
-    let first_change = taken.iter().zip(&steps).position(|(new, old)| {
+    let run = steps.with_unnamed_steps(protocol);
+    let taken = saved_steps::read(model, &saved_steps::text_of(&steps, run.clone()));
+    let first_change = taken.iter().flatten().zip(saved).position(|(new, old)| {
+        let (new, old) = (&new.lines, &old.lines);
         new.len() != old.len() || new.iter().zip(old).any(|(new, old)| !are_alike(new, old))
     });
     Replayed {
         ending,
         path,
-        run,
+        run: without_unnamed_steps(run),
         first_change: first_change.map(|at| at + 1),
+        steps,
+        obstacle: impossible.map(|one| format!("Step {} is not possible: `{sentence}`.", one.id)),
     }
 }
 
-/// Takes the actions with the sentences of `steps`, apart from fields that a struct has gained or
-/// lost, until one is not possible or a safety property is violated. Returns those actions, and the
-/// name of that property.
-fn follow_exactly(model: &DynModel, steps: &[Vec<String>]) -> (Vec<Action>, Option<&'static str>) {
+/// Takes the actions with these sentences, apart from fields that a struct has gained or lost,
+/// until one is not possible.
+fn follow_exactly(model: &DynModel, sentences: &[&str]) -> Vec<Action> {
     let mut state = model.initial();
     let mut path = Vec::new();
-    loop {
-        let mut safety = model
-            .properties()
-            .iter()
-            .filter(|property| property.kind == Kind::Always);
-        if let Some(violated) = safety.find(|property| !model.satisfies(property, &state)) {
-            return (path, Some(violated.name));
-        }
-        let wanted = steps.get(path.len()).and_then(|lines| lines.first());
+    for wanted in sentences {
         let alike = model.actions(&state).into_iter().filter_map(|action| {
             let sentence = sentence(model, &state, &action);
-            are_alike(&sentence, wanted?).then(|| (Some(&sentence) != wanted, action))
+            let next = are_alike(&sentence, wanted).then(|| model.apply(&state, &action))?;
+            Some((sentence != *wanted, action, next))
         });
-        let Some((_, action)) = alike.min_by_key(|(differs, _)| *differs) else {
-            return (path, None);
-        };
+        // Of several messages that print alike, one that has not arrived yet is meant.
+        let best = alike.min_by_key(|(differs, _, next)| (*differs, next.is_none()));
+        let Some((_, action, next)) = best else { break };
         // A node whose bug is fixed may ignore the input, which leaves the state as it is.
-        state = model.apply(&state, &action).unwrap_or(state);
+        state = next.unwrap_or(state);
         path.push(action);
     }
+    path
 }
 
 /// True if a whole path is a counterexample to `property`, even if some of its steps do nothing.
@@ -277,7 +289,7 @@ fn sentence(model: &DynModel, state: &ModelState, action: &Action) -> String {
 /// text again and violates the property. The text's claims that no trace is shorter, and that a
 /// cycle is fair, are not verified.
 pub fn parse(protocol: &str, model: &DynModel, property: &str, text: &str) -> Option<Vec<Action>> {
-    violation(model, property, text, |path| {
+    violation_in_text(model, property, text, |path| {
         page(protocol, model, property, path, Source::Search) == text
     })
 }
@@ -293,27 +305,35 @@ pub fn follow(model: &DynModel, property: &str, text: &str) -> Option<Vec<Action
     if properties.any(|declared| declared.name == property && declared.kind == Kind::Eventually) {
         return None;
     }
-    violation(model, property, text, |_| true)
+    violation_in_text(model, property, text, |_| true)
 }
 
-/// Tries the paths that resemble the text, depth first and the closest step first. Returns the
-/// first one that violates the property and is `accepted`.
-fn violation(
+fn violation_in_text(
     model: &DynModel,
     property: &str,
     text: &str,
     is_accepted: impl Fn(&[Action]) -> bool,
 ) -> Option<Vec<Action>> {
-    let property = model
-        .properties()
-        .iter()
-        .find(|declared| declared.name == property)?;
+    let mut properties = model.properties().iter();
+    let property = properties.find(|declared| declared.name == property)?;
     let steps = text::steps(text);
+    let sentences: Vec<&str> = steps.iter().map(|lines| lines[0].as_str()).collect();
+    violation(model, property, &sentences, is_accepted)
+}
+
+/// Tries the paths that resemble these sentences, depth first and the closest step first. Returns
+/// the first one that violates the property and is `accepted`.
+fn violation(
+    model: &DynModel,
+    property: &DynProperty,
+    steps: &[&str],
+    is_accepted: impl Fn(&[Action]) -> bool,
+) -> Option<Vec<Action>> {
     let mut waiting = vec![(model.initial(), Vec::new())];
     for _ in 0..=steps.len() + DETOURS_MAX {
         let (state, path) = waiting.pop()?;
         if let Some(step) = steps.get(path.len()) {
-            for (action, next) in candidates(model, &state, step.first()?) {
+            for (action, next) in candidates(model, &state, step) {
                 waiting.push((next, [&path[..], &[action]].concat()));
             }
         } else if model.is_refuted_in(property, &state) && is_accepted(&path) {

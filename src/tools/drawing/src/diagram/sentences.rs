@@ -237,7 +237,7 @@ pub(super) fn evidence(run: &Counterexample) -> Vec<String> {
             let call = compact_debug::compact(&request.call.value);
             let (step, words) = (&answer.event.step, wrong_reply(wrong));
             sentences.push(format!(
-                "Step {step}: no order of the requests lets {call} {words}"
+                "Step {step}: no order that the property allows lets {call} {words}"
             ));
         }
     }
@@ -251,11 +251,13 @@ pub(super) fn evidence(run: &Counterexample) -> Vec<String> {
     sentences
 }
 
-/// The end of a sentence that begins as "No order of the requests lets it".
+/// The end of a sentence that begins as "No order that the property allows lets it".
 pub(crate) fn wrong_reply(wrong: &WrongReply) -> String {
-    let mut actual = wrong.actual.clone();
-    let mut allowed = wrong.allowed.clone();
-    compact_debug::compact_together(allowed.iter_mut().chain([&mut actual]));
+    let mut replies = vec![wrong.actual.clone()];
+    replies.extend_from_slice(&wrong.allowed);
+    compact_debug::without_common_wrappers(&mut replies);
+    compact_debug::compact_together(&mut replies);
+    let (actual, allowed) = (&replies[0], &replies[1..]);
     if allowed.is_empty() {
         return format!("return {actual}, or anything else.");
     }

@@ -53,6 +53,7 @@ struct Frame<'a> {
 struct View {
     node: u64,
     status: Status,
+    #[serde(skip_serializing_if = "String::is_empty")]
     kind: String,
     html: String,
 }
@@ -84,6 +85,18 @@ pub(super) fn answer_class(kind: AnswerKind) -> &'static str {
         AnswerKind::Reply => "reply",
         AnswerKind::Refused => "refused",
         AnswerKind::Unknown => "unknown",
+    }
+}
+
+/// The end of a refusal, which says whom to ask.
+fn advice(run: &Counterexample, step: &Step) -> String {
+    match step.takers.as_deref() {
+        None => String::new(),
+        Some([]) => "; no other node would take it".to_owned(),
+        Some(nodes) => {
+            let names: Vec<_> = nodes.iter().map(|node| run.name_of(*node)).collect();
+            format!("; ask {}", names.join(" or "))
+        }
     }
 }
 
@@ -143,7 +156,10 @@ impl<'a> Frames<'a> {
         let mut sent = step.sent();
         sent.retain(|envelope| !step.lost_to.contains(&envelope.to));
         let events = step.result.iter().flat_map(|result| &result.events);
-        let classed = |(at, event): (_, &String)| (event_class(run, step, at), compact(event));
+        let classed = |(at, event): (_, &String)| match event_class(run, step, at) {
+            class @ "refused" => (class, compact(event) + &advice(run, step)),
+            class => (class, compact(event)),
+        };
         Frame {
             id: &step.id,
             node: step.node,

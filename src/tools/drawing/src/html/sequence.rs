@@ -11,6 +11,7 @@
 use super::frames::event_class;
 use super::inline;
 use super::panel::Panel;
+use crate::compact_debug::innermost;
 use crate::counterexample::{Counterexample, Status, Step, StepKind};
 use crate::diagram::{Arrow, Cell, Diagram, Line, Piece, Row};
 use crate::escape;
@@ -145,7 +146,7 @@ impl Grid<'_, '_> {
              <s aria-hidden=true><span>{}</span></s><div>{}</div><div hidden>{}</div>\n",
             self.height,
             statuses(row),
-            escape(&row.label),
+            escape(innermost(&row.label)),
             words(self.run, row, self.run.step(place)),
             self.panel.step(place)
         );
@@ -157,8 +158,9 @@ impl Grid<'_, '_> {
         let goal = middle(arrow.to);
         let top = self.rows[arrow.sent];
         let Some(received) = arrow.received else {
+            // The line is level, so that the label below the dot does not hide the cross.
             return format!(
-                "<svg class=lost style=grid-row:{top}/{top}><line x1={start}% x2={}% y2=11>\
+                "<svg class=lost style=grid-row:{top}/{top}><line x1={start}% x2={}%>\
                  <title>{} to n{}</title></line></svg>",
                 (2 * start + 3 * goal) / 5,
                 escape(&arrow.name),
@@ -304,10 +306,16 @@ fn markers() -> String {
 
 /// Says how the diagram is read, and under which assumptions the run takes place.
 fn legend(run: &Counterexample) -> String {
-    let mut html = "<p>Time runs down. A cross ends a message that does not arrive in this run. \
-        Under each step stands what it changes in its node, and ⇒ marks what the node answers or \
-        reports."
-        .to_owned();
+    let crosses = if run.property.is_some() {
+        "A cross ends a message that does not arrive in this run."
+    } else {
+        "A cross ends a message that is lost, or that a cut link stops. Any other message has an \
+         arrow only if it has arrived."
+    };
+    let mut html = format!(
+        "<p>Time runs down. {crosses} Under each step stands what it changes in its node, and ⇒ \
+         marks what the node answers or reports."
+    );
     if run.nodes.iter().any(|node| node.state_view.is_some()) {
         html += " A tile with a solid border is final, and a pale one was there before.";
     }

@@ -1,8 +1,8 @@
 
 // The cluster after a step: the nodes on a ring with the messages in flight, and their states.
 //
-// A *scene* has the `nodes`, the `flights` (one for each copy of a message) and the `blocked`
-// directions of links. The `progress` of a flight, from 0 to 1, belongs to the animation.
+// A *scene* has the `nodes`, the `flights` (one for each copy of a message), the `blocked` directions
+// of links, and the frame that has last `answered` a client. The `progress` of a flight, from 0 to 1, belongs to the animation.
 
 // Lengths are in pixels.
 const NODE_RADIUS = 30;
@@ -15,11 +15,12 @@ const ROLE_LETTERS_MAX = 11;
 const HUES = [255, 70, 150, 325, 200, 30, 290, 115];
 
 const laneName = ({ from, to }) => `${from}>${to}`;
+const isAnswer = ([kind]) => kind !== "report";
 
 // The scene after a frame: see frames.rs.
 function sceneAfter(before, frame, messages) {
   const nodes = [...before.nodes];
-  for (const view of frame.views ?? []) nodes[view.node] = view;
+  for (const view of frame.views ?? []) nodes[view.node] = { kind: "", ...view };
   let flights = frame.clears ? [] : [...before.flights];
   const remove = at => at >= 0 && flights.splice(at, 1);
   remove(flights.findIndex(({ key }) => key === frame.received));
@@ -27,7 +28,8 @@ function sceneAfter(before, frame, messages) {
   for (const lost of frame.dropped ?? []) remove(flights.findLastIndex(({ key }) => key === lost));
   flights = flights.filter(({ to }) => to < nodes.length);
   const lanes = frame.blocked?.map(([from, to]) => laneName({ from, to }));
-  return { nodes, flights, blocked: lanes ? new Set(lanes) : before.blocked };
+  const answered = frame.events?.some(isAnswer) ? frame : before.answered;
+  return { nodes, flights, answered, blocked: lanes ? new Set(lanes) : before.blocked };
 }
 
 // Returns a function that gives each name a hue of its own, for as long as the hues last.
@@ -130,10 +132,10 @@ class Cluster {
       // The arrow points in the direction that still works.
       button.dataset.sign = forth === back ? "✕" : forth ? "←" : "→";
     }
-    const events = frame.events ?? [];
-    const [kind, text] = events.find(([kind]) => kind !== "report") ?? events.at(-1) ?? [];
-    this.bubble.className = `bubble event ${kind}`;
-    this.bubble.textContent = text ? `${this.names[frame.node]} ⇒ ${text}` : "";
+    const line = ({ id, node }, [kind, text]) =>
+      element("div", { className: `event ${kind}` }, `${this.names[node]} ⇒ ${text}`, id === frame.id ? "" : ` (step ${id})`);
+    const { answered } = scene, report = answered !== frame && frame.events?.at(-1);
+    this.bubble.replaceChildren(answered ? line(answered, answered.events.find(isAnswer)) : "", report ? line(frame, report) : "");
   }
 
   // Moves the rows that are logs out of the cards, and into tables with a column for each index.

@@ -21,7 +21,7 @@ class Viewer {
   isPlaying = false;
   // The part of its link that each flight has crossed, by the flight's id.
   progress = new Map();
-  // Called when the cursor has moved, or another pane is shown.
+  // Called when the cursor has moved, another pane is shown, or the play begins or pauses.
   onMove = () => {};
   // If set, this makes up further steps after the last one. It has the `timers` that are running,
   // and the methods `advance(time)` and `step()`.
@@ -40,6 +40,8 @@ class Viewer {
       tab.onclick = () => {
         this.pane = this.pane === tab.value ? "none" : tab.value;
         this.select(this.at);
+        // On a narrow screen, the controls float above the place of the panes.
+        if (!this.panes.root.hidden) this.panes.root.scrollIntoView({ block: "nearest" });
       };
     }
     addEventListener("keydown", event => this.onKey(event));
@@ -155,8 +157,10 @@ class Viewer {
 
   play(isOn) {
     if (isOn && this.isAtEnd && !this.live) this.select(0);
+    if (this.isPlaying === isOn) return;
     this.isPlaying = isOn;
     one("#play").textContent = isOn ? "Pause" : "Play";
+    this.onMove();
   }
 
   // The flights of the scene. One that the rest of the run never delivers is drawn faintly.
@@ -209,8 +213,10 @@ class Viewer {
       " ": () => this.play(!this.isPlaying),
       ArrowLeft: () => this.stepBy(-1),
       ArrowRight: () => this.stepBy(1),
+      k: () => this.stepBy(-1),
+      j: () => this.stepBy(1),
     };
-    const owners = event.key === " " ? "button, summary, input:not([type=range]), select" : "input, select";
+    const owners = event.key === " " ? "button, summary, input:not([type=range]), select" : "input:not([type=checkbox]), select";
     const hasModifier = event.altKey || event.ctrlKey || event.metaKey || event.shiftKey;
     if (!commands[event.key] || hasModifier || event.target.closest?.(owners)) return;
     event.preventDefault();

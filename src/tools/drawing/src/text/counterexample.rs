@@ -58,7 +58,8 @@ pub fn counterexample(run: &Counterexample) -> String {
     for sentence in &diagram.evidence {
         text += &wrap("  ", "    ", sentence, WIDTH_MAX);
     }
-    if let Some(narration) = &run.narration {
+    // A run that is played by hand keeps only the remarks on its steps.
+    if let Some(narration) = run.narration.as_ref().filter(|told| !told.title.is_empty()) {
         let why = narration.why.replace("**", "");
         text += &format!("\n{}", paragraph(&format!("{}. {why}", narration.title)));
     }

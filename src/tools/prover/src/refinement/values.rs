@@ -103,6 +103,7 @@ pub(super) fn show(vocabulary: &Vocabulary, sort: SortId, value: Value) -> Strin
         _ if vocabulary.sorts[sort].is_enumeration() => {
             vocabulary.sorts[sort].values[value as usize].clone()
         }
+        (0, number) if number == Value::from(u64::MAX) => "u64::MAX".to_owned(),
         (0, number) => number.to_string(),
         (_, hash) if is_hash(value) => format!("#{:04x}", hash >> 48),
         (high, low) => format!("{high}.{low}"),

@@ -8,8 +8,10 @@ use crate::models::{ClusterModel, DynModel};
 use crate::nodes::node::{DynNode, Failure, FailureKind};
 use crate::nodes::watchdog::{Code, Running};
 use crate::properties::property::Property;
-use crate::properties::refinement::StateRef;
+use crate::properties::refinement::{REFINES, StateRef};
+use crate::states::action::Action;
 use crate::states::ghost::Ghost;
+use crate::states::state::ModelState;
 use crate::values::value::Shared;
 
 /// A property of [`ClusterModel::each_step`], with its types erased.
@@ -55,6 +57,35 @@ impl DynModel {
     /// True if the property with this name is one of [`ClusterModel::each_step`].
     pub(crate) fn is_of_steps(&self, name: &str) -> bool {
         self.step_properties.iter().any(|step| step.name == name)
+    }
+
+    /// True for refinement, and for another property of steps, if a seeded bug has set it aside.
+    /// A step that violates it then does not end the run, and leaves no mark in the state.
+    pub fn is_aside_and_of_steps(&self, name: &str) -> bool {
+        (name == REFINES.name || self.is_of_steps(name))
+            && self.set_aside.iter().any(|aside| aside.name == name)
+    }
+
+    /// [Such properties](Self::is_aside_and_of_steps) that an action violates, but for the `known`
+    /// ones.
+    pub fn violated_aside(
+        &self,
+        last: &ModelState,
+        action: &Action,
+        known: &[&str],
+    ) -> Vec<&'static str> {
+        let violates = |name: &str| {
+            let (node, input) = self.input(last, action)?;
+            let (before, (_, effect)) = (last.node(node)?, self.effect(last, action)?);
+            if name == REFINES.name {
+                return Some(self.explain(node, before, &input, &effect).is_err());
+            }
+            let step = self.step_properties.iter().find(|step| step.name == name)?;
+            Some(*before != effect.after && !(step.holds)(before, &effect.after))
+        };
+        let names = self.set_aside.iter().map(|aside| aside.name);
+        let open = names.filter(|name| self.is_aside_and_of_steps(name) && !known.contains(name));
+        open.filter(|name| violates(name) == Some(true)).collect()
     }
 
     /// The failure of a step that violates a property which the model has not dropped.

@@ -7,7 +7,7 @@ use quorate_machine::{NodeId, NodeSet};
 
 use crate::models::DynModel;
 use crate::nodes::input::NodeInput;
-use crate::properties::property::DynProperty;
+use crate::properties::property::{Condition, DynProperty};
 use crate::states::action::{Action, Partition};
 use crate::states::state::{DynEnvelope, ModelState};
 use crate::steps::fair_suffix::{Schedule, breaks_link, ending, failing, violation};
@@ -33,6 +33,10 @@ pub struct Log {
     pub has_history: bool,
     /// True if the fair suffix has come as far as the calls of a new client.
     pub has_new_client: bool,
+    /// The goal, which under a partition is that partition's own.
+    pub goal: Condition,
+    /// The nodes that have refused a scripted call which is still not served.
+    pub refusing: NodeSet,
     /// The reason why the fair suffix is given up.
     pub end: String,
     /// The panic, or the violation of safety, that ends the fair suffix, if one does.
@@ -79,6 +83,10 @@ impl DynModel {
         let failed = schedule.state.environment.failure.as_deref();
         let is_lost =
             |sent: &Shared<DynEnvelope>| breaks_link(&start.case.plan, start.failed, sent);
+        let clients = &schedule.state.environment.clients;
+        let refusals = schedule.refusals.iter();
+        let unserved = refusals.filter(|attempt| clients[attempt.client].next == attempt.call);
+        let refusing = unserved.map(|attempt| attempt.node).collect();
         Some(Log {
             delivers: start.delivers,
             loses_some: self.faults.network.is_ordered() && state.network.iter().any(is_lost),
@@ -86,6 +94,8 @@ impl DynModel {
             partition: start.case.plan.partition.clone(),
             has_history: schedule.has_history,
             has_new_client: schedule.new_call.is_some() || schedule.rerun.is_some(),
+            goal: start.case.condition.clone(),
+            refusing,
             failure: failed.map(failure).or(schedule.violated.map(violation)),
             end: schedule.end,
             steps: schedule.log?,

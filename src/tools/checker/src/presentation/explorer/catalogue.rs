@@ -81,12 +81,12 @@ impl<'a> Catalogue<'a> {
 
     /// The address of the first run, without the host.
     pub(crate) fn address(&self) -> String {
-        let link = self.first.session.link();
+        let link = &self.first.session.own.link;
         format!("/{}/#/steps/{link}", self.first_folder())
     }
 
     fn first_folder(&self) -> String {
-        folder(self.first.session.model.name())
+        folder(self.first.session.model().name())
     }
 
     fn entries(&self) -> &[Entry<'a>] {

@@ -1,11 +1,15 @@
 
-// Puts the page of a run on top of stateright's, and keeps the address, the run and stateright's
-// selected state in step. explorer.rs explains the address.
+// Puts the page of a run on top of stateright's, and keeps the address and the run in step.
+// explorer.rs explains the address.
 //
-// A *run* is `{ path, from, moves, isFixed }`. `from` is null until the run is played by hand.
+// A *run* is `{ path, from, moves, bug }`. `from` is null until the run is played by hand.
 
 // The least pause between two drawings while a run is played.
 const REDRAW_MS = 300;
+// The pause between two requests to a server that has stopped.
+const RETRY_MS = 1000;
+
+const pause = ms => new Promise(resolve => setTimeout(resolve, ms));
 
 class Explorer {
   viewer = null;
@@ -16,7 +20,7 @@ class Explorer {
   writeAddressSoon = throttled(() => this.writeAddress());
 
   constructor() {
-    this.turnSearchOff = adaptStateright();
+    this.lower = new LowerPanes(this);
     this.box = element("div", { id: "counterexample" }, element("p", {}, "Drawing the run…"));
     this.models = element("select", { id: "models", ariaLabel: "Model or seeded bug" });
     this.models.onchange = () => {
@@ -30,28 +34,26 @@ class Explorer {
     this.bugLabel = element("label", { hidden: true }, this.bug, " Bug on");
     this.save = element("a", { id: "save", download: "counterexample.txt" }, "Save");
     one(".header").append(this.models, this.bugLabel, this.save);
-    one(".header").after(this.box);
+    const offline = element("p", { id: "offline", role: "alert" });
+    one(".header").after(offline, this.box);
+    // Every request waits for a server that has stopped, also those of stateright's script.
+    const { fetch } = window;
+    window.fetch = async (...request) => {
+      for (;;) {
+        const response = await fetch(...request).catch(() => null);
+        const words = response ? "" : "The server has stopped. Run the same command again, and this page goes on.";
+        if (offline.textContent !== words) offline.textContent = words;
+        if (response) return response;
+        await pause(RETRY_MS);
+      }
+    };
     this.notice = element("p", { id: "notice", role: "alert" });
     this.safety = element("details", { id: "safety" });
     this.hint = element("p");
     this.hand = element("div", { id: "hand" }, this.notice, this.safety, this.hint);
 
     addEventListener("popstate", ({ state }) => this.busy(() => this.followAddress(state === null)));
-    addEventListener("keydown", event => this.onKey(event), { capture: true });
-    app.farthestStep.subscribe(() => queueMicrotask(() => this.selectState()));
-    // An address from before a change of the code may lead nowhere. The notice says so.
-    addEventListener("unhandledrejection", event => event.reason.stack?.includes("app.js") && event.preventDefault());
     this.busy(() => this.followAddress(false)).then(() => this.busy(() => this.listModels()));
-  }
-
-  // stateright takes ↑, ↓, j and k from the whole page, and knows only the steps of its path.
-  onKey(event) {
-    const by = { 38: -1, 75: -1, 40: 1, 74: 1 }[event.keyCode];
-    if (!by) return;
-    event.stopPropagation();
-    const isPlain = !(event.altKey || event.ctrlKey || event.metaKey);
-    const isLetter = event.keyCode > 40, isTyped = event.target.matches?.("input, select");
-    if (isLetter && isPlain && !isTyped) this.viewer?.stepBy(by);
   }
 
   // Does some work, and shows its error if it fails.
@@ -74,8 +76,8 @@ class Explorer {
     if (!this.viewer) this.box.replaceChildren(this.notice);
   }
 
-  static query({ from, moves, isFixed }, more = {}) {
-    const pairs = { from, moves: moves.join("."), bug: isFixed && "off", ...more };
+  static query({ from, moves, bug, step }, more = {}) {
+    const pairs = { from, moves: moves.join("."), bug, step, ...more };
     return new URLSearchParams(Object.entries(pairs).filter(([, value]) => value));
   }
 
@@ -90,25 +92,27 @@ class Explorer {
   // which leaves the rest of the address as it was.
   async followAddress(isLink) {
     const query = new URLSearchParams(location.search);
-    const [, path = "", offset] = location.hash.match(/^#\/steps\/([\d/]*)(?:\?offset=(\d+))?/) ?? [];
-    const checked = { path, from: null, moves: [], isFixed: false };
-    if (isLink && this.viewer) {
-      if (path !== this.run.path) await this.load(checked, "", this.viewer.pane);
-      // Before its initial state stateright has an empty one.
-      const depth = Math.max(0, path.split("/").length - 1 - (offset ?? 0));
-      const recorded = this.viewer.frames.slice(0, this.kept + 1);
-      const at = recorded.findLastIndex(({ id }) => id[0] !== "r" && this.depthOf(id) <= depth);
-      this.viewer.jump(at);
-      return this.writeAddress();
-    }
-    const moves = query.get("moves")?.split(".") ?? [];
-    const run = { path, from: query.get("from"), moves, isFixed: query.get("bug") === "off" };
+    const [, path = ""] = location.hash.match(/^#\/steps\/([\d/]*)/) ?? [];
+    if (isLink && this.viewer) return this.loadToEnd(path);
+    const run = { path, from: query.get("from"), moves: query.get("moves")?.split(".") ?? [], bug: query.get("bug") };
     try {
       await this.load(run, query.get("step"), query.get("pane"));
     } catch (error) {
-      await this.load({ ...checked, path: "" }, null, null);
+      await this.load({ path: "", moves: [] }, null, null);
       this.tell(`The address names no run: ${error.message.replace(/\.?$/, ".")}`, "This is the model's own.");
     }
+  }
+
+  // Goes to another path of the model.
+  branch(path) {
+    this.keepInHistory();
+    return this.loadToEnd(path);
+  }
+
+  async loadToEnd(path) {
+    const { viewer } = this;
+    if (await this.load({ path, moves: [] }, null, viewer.pane)) viewer.jump(viewer.frames.findLastIndex(({ id }) => id[0] !== "r"));
+    this.writeAddress();
   }
 
   // Shows a run at one of its steps. Returns the proxy's answer, or null if another run has been
@@ -118,8 +122,7 @@ class Explorer {
     if (epoch !== this.epoch) return null;
     // The questions that were asked meanwhile are about the old run too.
     this.epoch += 1;
-    this.run = { ...run, path: answer.path, from: answer.from, moves: answer.moves };
-    this.depths = answer.depths;
+    this.run = { path: answer.path, from: answer.from, moves: answer.moves, bug: answer.is_switched ? run.bug : null };
     if (this.viewer) {
       this.viewer.replace(answer.html);
     } else {
@@ -131,16 +134,15 @@ class Explorer {
       this.models.append(element("option", {}, answer.title));
     }
     this.bugLabel.hidden = !answer.has_bug;
-    this.bug.checked = !run.isFixed;
-    if (answer.is_simulation) this.turnSearchOff();
+    this.bug.checked = answer.is_bug_on;
+    // A playground and a random run have no bounds, and the search is of the session's own code.
+    this.lower.search.hidden = answer.is_simulation || answer.is_switched;
     const lost = run.moves.length - answer.moves.length;
     this.tell(...answer.notes, lost > 0 && `${lost} of ${run.moves.length} moves are not possible here.`);
     this.addHand();
     this.viewer.live.reset();
-    const isNewPath = !location.hash.startsWith(`#/steps/${answer.path}`) || run.path !== answer.path;
     this.viewer.open(step, pane);
     this.writeAddress();
-    if (isNewPath) window.onhashchange();
     return answer;
   }
 
@@ -160,8 +162,7 @@ class Explorer {
         viewer.append(later);
         this.addHand();
         viewer.select(viewer.at);
-        const pause = Math.max(REDRAW_MS, performance.now() - began);
-        if (viewer.isPlaying) await new Promise(resolve => setTimeout(resolve, pause));
+        if (viewer.isPlaying) await pause(Math.max(REDRAW_MS, performance.now() - began));
       }
     } catch (error) {
       this.tell(error.message);
@@ -172,31 +173,22 @@ class Explorer {
   addHand() {
     one(".verdict").after(this.hand);
     const isPlayed = this.run.from !== null;
-    const back = element("a", { id: "original", href: `./#/steps/${this.run.path}` }, this.depths.length > 0 ? "Back to the counterexample" : "Start over");
+    const back = element("a", { id: "original", href: `./#/steps/${this.run.path}` }, this.run.path !== "0" ? "Back to the first run" : "Start over");
     const limit = "You may cause more faults than the protocol tolerates. ";
     const advice = this.viewer.frames.length > 1 ? "To take over at any step," : "Press Play, or";
     this.hint.replaceChildren(...(isPlayed ? [limit, back] : [`${advice} click a node, a link or a message.`]));
   }
 
-  showSafety(properties) {
-    // A protocol's own properties are added after the built-in ones, and matter more here.
-    const sorted = properties.toReversed().sort(([, one], [, other]) => one - other);
-    const items = sorted.map(([name, holds]) => element("li", { className: holds ? "" : "violated" }, name));
-    const words = `Safety at this step: ${sorted.filter(([, holds]) => holds).length} of ${sorted.length} hold`;
-    this.safety.replaceChildren(element("summary", {}, words), element("ul", {}, ...items));
-    this.safety.hidden = properties.length === 0;
-  }
-
   // The correct code gets the same inputs. The reader wants to see what it does in place of the
   // bug.
   async switchBug() {
-    const { viewer } = this, isFixed = !this.bug.checked;
+    const { viewer } = this, bug = this.bug.checked ? "on" : "off";
     // Some moves may be impossible with the other code. To switch back brings them back.
     const run = this.switched?.to === this.run ? this.switched.from : this.run, { id } = viewer;
-    this.bug.checked = !this.run.isFixed;
+    this.bug.checked = !this.bug.checked;
     viewer.play(false);
     this.keepInHistory();
-    const answer = await this.load({ ...run, from: run.moves.length > 0 ? run.from : null, isFixed }, id, viewer.pane);
+    const answer = await this.load({ ...run, from: run.moves.length > 0 ? run.from : null, bug }, id, viewer.pane);
     this.switched = { from: run, to: this.run };
     const at = viewer.indexOf(answer?.correction);
     // A move may have the number that the step had in the counterexample.
@@ -215,28 +207,23 @@ class Explorer {
     return this.viewer.frames.length - 1 - this.run.moves.length;
   }
 
-  // The run up to the selected step.
+  // The run up to a frame, in the playground.
+  upTo(at) {
+    const { run, kept } = this;
+    return at > kept ? { ...run, moves: run.moves.slice(0, at - kept) } : { ...run, from: this.viewer.frames[at].id, moves: [] };
+  }
+
   get selected() {
-    const { at, id } = this.viewer, { run, kept } = this;
-    return at > kept ? { ...run, moves: run.moves.slice(0, at - kept) } : { ...run, from: id, moves: [] };
+    return this.upTo(this.viewer.at);
   }
 
-  // For stateright, the steps of the prefix and of a schedule belong to the first and to the last
-  // state of the path. Step 5.2 of a timed cluster belongs to state 5.
-  depthOf(id) {
-    return (id[0] === "r" ? this.depths.at(-1) : this.depths[parseInt(id) - 1]) ?? 0;
-  }
-
-  // stateright knows only the path, so it stays where the reader has taken over.
-  selectState() {
-    if (!this.viewer || app.farthestStep().path !== `/${this.run.path}`) return;
-    const { id } = this.viewer.frames[Math.min(this.viewer.at, this.kept)];
-    const state = app.farthestStep().pathSteps()[this.depthOf(id) + 1];
-    if (state !== app.selectedStep()) app.selectedStep(state);
+  // The same, but a run that nobody has taken over stays in its model.
+  placeOf(at) {
+    return this.run.from === null ? { ...this.run, step: this.viewer.frames[at].id } : this.upTo(at);
   }
 
   onMove() {
-    this.selectState();
+    this.lower.follow();
     this.viewer.live.follow();
     this.save.href = `.save/${this.run.path}?${Explorer.query(this.run)}`;
     this.writeAddressSoon();

@@ -11,11 +11,13 @@ const FLIGHTS_PER_TIMER = 12;
 const HURRY_FLIGHTS = 0.7;
 // However fast time runs, a timer can be seen for this long.
 const TIMER_FLIGHTS_MIN = 0.25;
+// While only timers repeat, and a longer one runs down, time runs this much faster, for at most so
+// many firings.
+const RUSH = 12, RUSH_FIRINGS_MAX = 60;
 // The part of a link at which a cut stops a message.
 const BLOCKED_AT = 0.5;
 
 const between = (least, most) => least + Math.random() * (most - least);
-const violations = offer => offer?.properties.filter(([, holds]) => !holds).map(([name]) => name) ?? [];
 
 class Live {
   // The moves that are possible after the selected step (see offer.rs), or the error that says why
@@ -28,6 +30,8 @@ class Live {
   shortestMs = Infinity;
   // The time since a message was last in flight, as the reader feels it.
   idle = 0;
+  // The timers that have fired since the reader last saw a change.
+  firings = 0;
   // The moves are made one after the other.
   queue = Promise.resolve();
   waiting = 0;
@@ -96,7 +100,6 @@ class Live {
     this.timers = structuredClone(this.timersAt[at]);
     // A timer without a delay means "at once", and says nothing about the speed of the network.
     this.shortestMs = Math.min(this.shortestMs, ...set.map(timer => timer.least_ms).filter(delay => delay > 0));
-    this.explorer.showSafety(offer?.properties ?? []);
     this.viewer.drawMotion();
   }
 
@@ -106,7 +109,8 @@ class Live {
     const answer = await explorer.ask("step", { ...selected, moves: [...selected.moves, word] });
     if (epoch !== explorer.epoch || at !== viewer.at) return;
     const run = { ...selected, moves: [...selected.moves, answer.move] };
-    const known = violations(this.offer), { timers } = this;
+    const { timers } = this, { views, events, blocked } = answer.run.frames[1];
+    this.firings = views || events || blocked ? 0 : this.firings + timers.some(({ key }) => word.startsWith(key));
     if (!viewer.isAtEnd || (explorer.run.from === null && at > 0)) explorer.keepInHistory();
     if (explorer.run.from === null) {
       // A playground lists the steps that a counterexample omits, and so has other frames.
@@ -126,8 +130,9 @@ class Live {
     this.timers = timers;
     this.timersAt.length = viewer.frames.length - 1;
     this.accept(answer.offer, viewer.frames.length - 1, answer.restarted);
-    if (violations(this.offer).some(name => !known.includes(name))) viewer.play(false);
     viewer.select(viewer.frames.length - 1);
+    explorer.lower.showVerdicts(answer.properties);
+    if (answer.is_violation) viewer.play(false);
     if (!viewer.isPlaying) explorer.writeAddress();
     explorer.redraw();
   }
@@ -201,6 +206,8 @@ class Live {
   // Lets the reader's time pass, but not beyond the next event.
   advance(time) {
     if (this.menu.isOpen) return;
+    const isAwaited = timer => (1 - timer.left) * this.duration(timer) > 1.1 * FLIGHTS_PER_TIMER;
+    if (this.firings > 0 && this.firings < RUSH_FIRINGS_MAX && this.timers.some(isAwaited)) time *= RUSH;
     // Timers stand still while the proxy works, so that a slow machine causes no timeout.
     if (this.waiting > 0) return this.offer && this.moveMessages(time);
     if (this.error) return this.step();

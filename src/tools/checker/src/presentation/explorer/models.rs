@@ -40,7 +40,7 @@ pub(super) fn switches_for(bug: &DynModel, recording: &Recording) -> Switches {
         is_fixed: false,
     };
     let usual = script(Switches::default());
-    if usual.obstacle.is_some() && usual.positions.len() < script(own).positions.len() {
+    if usual.obstacle.is_some() && usual.steps.positions.len() < script(own).steps.positions.len() {
         own
     } else {
         Switches::default()

@@ -1,6 +1,6 @@
 //! The moves that a reader can make in a state of a playground, as the page gets them.
 
-use quorate_checker_core::tooling::{DynProperty, Run, failure, sentence_in};
+use quorate_checker_core::tooling::{Run, failure, sentence_in};
 use quorate_drawing::{compact_together, name};
 use serde::Serialize;
 
@@ -13,12 +13,10 @@ use crate::value::fingerprint;
 /// The most forgeries that are listed for one receiver. An adversary may know many thousands.
 const FORGERIES_MAX: usize = 500;
 
-/// The possible actions, except deliveries and forgeries, and the verdicts in one state.
+/// The possible actions in one state, except deliveries and forgeries.
 #[derive(Serialize)]
 pub(super) struct Offer {
     actions: Vec<Choice>,
-    /// The name of each safety property, and whether it holds.
-    properties: Vec<(&'static str, bool)>,
     failure: Option<String>,
     calls_left: usize,
     network: Network,
@@ -80,14 +78,12 @@ pub(super) fn key(action: &Action) -> String {
 }
 
 impl Offer {
-    pub(super) fn new(run: &Run, safety: &[DynProperty]) -> Self {
+    pub(super) fn new(run: &Run) -> Self {
         let (model, state) = (run.model(), run.state());
-        let verdict = |property: &DynProperty| (property.name, model.satisfies(property, state));
         let notices = state.network.iter().filter(|sent| sent.notice.is_some());
         let actions = run.possible(|action| !matches!(action, Action::Deliver(_)));
         Self {
             actions: choices(run, &actions),
-            properties: safety.iter().map(verdict).collect(),
             failure: state.environment.failure.as_deref().map(failure),
             calls_left: model.calls_left(state),
             network: model.chosen_network(),
@@ -95,6 +91,14 @@ impl Offer {
             is_timed: model.is_timed(),
         }
     }
+}
+
+/// The actions that a reader may take, except forgeries.
+pub(super) fn moves(run: &Run) -> Vec<Action> {
+    run.possible(|action| match action {
+        Action::Fire { .. } if run.model().is_timed() => false,
+        action => matches!(action, Action::Deliver(_)) || choice(run, action).is_some(),
+    })
 }
 
 /// The forgeries that change something, with at most [`FORGERIES_MAX`] for each receiver.
@@ -130,8 +134,7 @@ fn choice(run: &Run, action: &Action) -> Option<Choice> {
     let kind = match action {
         Action::Call { client, .. } => Kind::Call { client: *client },
         Action::Retry { client, .. } => Kind::Retry { client: *client },
-        // Such a call keeps its id, so only the replay of a recording may make it.
-        Action::NewCall { call, .. } if model.is_call_of_fair_suffix(call) => return None,
+        Action::NewCall { call, .. } if !model.is_on_menu(state, call) => return None,
         Action::NewCall { .. } => Kind::NewCall,
         Action::Fire { node, timer } => {
             text = format!("{timer:?}");

@@ -13,6 +13,7 @@ use crate::Network;
 use crate::action::Action;
 use crate::state::ModelState;
 use crate::traces::counterexample::network_step;
+use crate::traces::judged_run::JudgedRun;
 use crate::traces::members::{MemberRun, Move};
 use crate::value::fingerprint;
 
@@ -64,18 +65,31 @@ pub(super) fn call(model: &DynModel, state: &ModelState, action: &Action) -> Opt
 }
 
 impl Recording {
-    /// Records the `path` of a model, which `run` describes.
-    pub(super) fn new(model: &DynModel, path: &[Action], run: &Counterexample) -> Self {
+    /// Records a run, of which `run` is the description.
+    pub(super) fn new(judged: &JudgedRun, run: &Counterexample) -> Self {
+        let (model, path) = (&*judged.model, &judged.path(judged.positions.len()));
         let mut cues = Vec::new();
         let mut state = model.booted();
-        let actions = model.begin().1.into_iter().chain(path.iter().cloned());
-        for (action, step) in actions.zip(run.all_steps()) {
-            cues.push(Cue::of_action(model, &state, &action, step.id.clone()));
+        for (number, action) in (1..).zip(model.begin().1) {
+            cues.push(Cue::of_action(model, &state, &action, format!("p{number}")));
             state = model.apply(&state, &action).unwrap_or(state);
         }
-        let name = run.property.as_ref().map(|property| property.name.as_str());
-        let mut properties = model.properties().iter();
-        let violated = properties.find(|declared| Some(declared.name) == name);
+        for position in &judged.positions {
+            let step = position.step.clone();
+            cues.push(match &position.action {
+                Some(action) => {
+                    let mut cue = Cue::of_action(model, &state, action, step.id);
+                    cue.step.lost_to = step.lost_to;
+                    cue
+                }
+                None => Cue {
+                    step,
+                    ..Cue::default()
+                },
+            });
+            state = position.state.clone();
+        }
+        let violated = judged.known.and_then(|name| judged.property(name));
         let log = violated.and_then(|violated| model.log_fair_suffix(&state, violated));
         if let Some(members) = MemberRun::of(model, path, log.as_ref()) {
             cues = of_members(&members);

@@ -8,25 +8,16 @@ use crate::action::Action;
 use crate::presentation::explorer::offer::key;
 use crate::presentation::explorer::recording::{Cue, Recording, Seen, call};
 use crate::state::ModelState;
+use crate::traces::judged_run::JudgedRun;
 use crate::value::fingerprint;
 
 const GO_ON: &str = "The rest of the fair schedule was made for the bug. A playground does not \
     check liveness: go to the last step, and press Play to see how the correct code goes on.";
 
-/// A step in a playground, and the state after it.
-#[derive(Clone)]
-pub(super) struct Position {
-    /// As [`Cue::step`]. Without an action, this is the whole step.
-    pub(super) step: Step,
-    pub(super) action: Option<Action>,
-    pub(super) state: ModelState,
-}
-
 /// The steps of a recording that a playground could take.
-#[derive(Default)]
 pub(super) struct Script {
-    pub(super) positions: Vec<Position>,
-    /// The index of the first step in which the correct code does not do what the recorded bug did.
+    pub(super) steps: JudgedRun,
+    /// The index of the first step in which the code does not do what the recorded code did.
     pub(super) correction: Option<usize>,
     /// A sentence that says why the replay has stopped before the end of the recording.
     pub(super) obstacle: Option<String>,
@@ -39,6 +30,8 @@ pub(super) enum Code {
     Recorded,
     /// The same protocol without the recorded bug.
     Correct,
+    /// The same protocol with the bug that was switched off in the recording.
+    Buggy,
     /// A correct model that may differ from the recorded one in more than the bug.
     OtherModel,
 }
@@ -46,7 +39,11 @@ pub(super) enum Code {
 impl Script {
     /// Plays the recording in `run`, which is in its initial state.
     pub(super) fn new(recording: &Recording, run: &mut Run, code: Code) -> Self {
-        let mut script = Self::default();
+        let mut script = Self {
+            steps: JudgedRun::new(run.model().clone()),
+            correction: None,
+            obstacle: None,
+        };
         script.obstacle = script.play(recording, run, code).err();
         script
     }
@@ -61,13 +58,14 @@ impl Script {
                 continue;
             }
             let Step { id, text, .. } = &cue.step;
-            if id.starts_with('r') && self.correction.is_some() {
+            if id.starts_with('r') && self.correction.is_some() && code != Code::Buggy {
                 return Err(GO_ON.to_owned());
             }
             let (action, is_as_recorded) = take(run, cue).map_err(|reason| {
                 let place = match code {
                     Code::Recorded => "in a playground",
                     Code::Correct => "without the bug",
+                    Code::Buggy => "with the bug",
                     Code::OtherModel => "in this other model",
                 };
                 let step = text.split(": ").next().unwrap_or_default();
@@ -81,13 +79,9 @@ impl Script {
             }
             let changes_timing = code != Code::Recorded && cue.changes_timing;
             if changes_timing || !is_as_recorded {
-                self.correction.get_or_insert(self.positions.len());
+                self.correction.get_or_insert(self.steps.positions.len());
             }
-            self.positions.push(Position {
-                step: cue.step.clone(),
-                action,
-                state: run.state().clone(),
-            });
+            self.steps.push(cue.step.clone(), action);
             // The recording would go on to fire the timers at the times that the bug gave them.
             if changes_timing {
                 return Err(format!(

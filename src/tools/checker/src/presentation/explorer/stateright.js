@@ -1,112 +1,131 @@
 
-// Rearranges the page of stateright 0.31, which stands below the run, and gives it true verdicts.
-// That page keeps the path in `app.farthestStep`, and the state that is shown in
-// `app.selectedStep`. Returns a function that turns stateright's search off.
-function adaptStateright() {
-  const link = (href, text) => element("a", { href }, text);
-  const folded = (summary, ...children) => element("details", {}, element("summary", {}, summary), ...children);
-  const stepsOf = path => path.split("/").length - 2;
+// The panes of stateright 0.31, which stand below the run. They keep no run of their own, and show
+// the step that is selected above.
 
-  // The left side: ours first, and then stateright's path and search.
-  const left = one(".main-flex-left"), right = one(".main-flex-right");
-  const [statusHeading, status, propertyControls, global, discoveries, pathHeading, pathList, choicesHeading, oldChoices] = left.children;
-  const propertiesHeading = element("h2"), properties = element("div", { id: "properties" }), choices = element("div", { id: "choices" });
-  // stateright only guesses the verdicts in each state. Its check boxes stay, and show the true
-  // ones.
-  for (const comment of [...left.childNodes].filter(child => child instanceof Comment)) ko.removeNode(comment);
-  for (const replaced of [global, oldChoices]) replaced.remove();
-  propertyControls.querySelector("h2").replaceWith(propertiesHeading);
-  app.showCurrentStateProperties.subscribe(isOn => { properties.hidden = !isOn; });
-  app.showCurrentStateProperties(true);
-  // stateright's links are called "Book" and "Source", which in the header would seem to be
-  // quorate's.
-  const about = element("p", { id: "about" }, "About stateright: ", one(".header-links-container"));
-  const pathBox = folded("The path, as text", pathHeading, pathList);
-  left.prepend(propertyControls, properties, choicesHeading, choices);
-  left.append(pathBox, folded("stateright's own search", statusHeading, status, discoveries), about);
-  // The list begins with two entries before the first step. The style sheet hides the first.
-  pathList.start = 0;
+const FINDINGS = {
+  violated: "Fail here",
+  later: "Fail in a fair run from here",
+  holds: "Hold here",
+  reached: "Goals that are reached here",
+  unreached: "Goals that are not reached here",
+};
+const folded = (summary, ...children) => element("details", {}, element("summary", {}, summary), ...children);
+const fails = ({ verdict }) => verdict === "violated" || verdict === "later";
 
-  const stateHeading = right.querySelector("h2");
+class LowerPanes {
+  heading = element("h2");
+  properties = element("div", { id: "properties" });
+  choices = element("div", { id: "choices" });
+  path = element("ul", { className: "path-list" });
 
-  // Asks the proxy about a path. An answer that a later question has overtaken is dropped.
-  const latest = {};
-  async function ask(question, path, box, show) {
-    if (latest[question] === path) return;
-    latest[question] = path;
-    box.ariaBusy = true;
-    try {
-      const response = await fetch(`.${question}${path}`);
-      if (!response.ok) throw new Error(await response.text());
-      const answer = await response.json();
-      if (latest[question] !== path) return;
-      show(answer);
-    } catch (error) {
-      box.replaceChildren(element("p", { className: "violated" }, error.message));
-    }
-    box.ariaBusy = false;
+  constructor(explorer) {
+    this.explorer = explorer;
+    const left = one(".main-flex-left");
+    const [statusHeading, status, controls, , discoveries, , pathList, choicesHeading, oldChoices] = left.children;
+    // stateright only guesses the verdicts in each state. Its check boxes stay, and show the true ones.
+    for (const old of [...left.childNodes].filter(child => child instanceof Comment).concat(pathList, oldChoices)) ko.removeNode(old);
+    controls.querySelector("h2").replaceWith(this.heading);
+    app.showCurrentStateProperties.subscribe(isOn => { this.properties.hidden = !isOn; });
+    app.showCurrentStateProperties(true);
+    app.onKeyDown = () => true;
+    // stateright's links are called "Book" and "Source", which in the header would seem to be quorate's.
+    const about = element("p", { id: "about" }, "About stateright: ", one(".header-links-container"));
+    this.pathBox = folded("The run, as text", this.path);
+    this.search = folded("stateright's own search", statusHeading, status, discoveries);
+    left.replaceChildren(controls, this.properties, choicesHeading, this.choices, this.pathBox, this.search, about);
+    this.pathBox.ontoggle = () => this.follow();
+    app.isCompleteState.subscribe(() => this.follow());
+    app.showPerStateProperties.subscribe(isOn => { this.pathBox.open ||= isOn; this.follow(); });
   }
 
-  function showProperties(verdicts) {
-    const list = verdict => element("ul", {}, ...verdicts.filter(property => property.verdict === verdict).map(property => element("li", { className: verdict }, property.name)));
-    // The run names the one property that matters, so even the other violated ones are folded.
-    const headings = { violated: "Fail here or from here on", holds: "Hold here", reached: "Goals that are reached here", unreached: "Goals that are not reached here" };
-    properties.replaceChildren();
-    for (const [verdict, heading] of Object.entries(headings)) {
-      const names = list(verdict);
-      if (names.children.length > 0) properties.append(folded(`${heading}: ${names.children.length}`, names));
-    }
-  }
-
-  // With "Per-state?", each link to a state begins with the verdict in that state.
-  const verdictsAt = new Map();
-  async function markStates() {
-    const steps = app.farthestStep().pathSteps();
-    const ofPath = [...pathList.querySelectorAll("a")].map((anchor, at) => [anchor, steps[at]?.path]);
-    const ofChoices = [...choices.querySelectorAll("a")].map(anchor => [anchor, anchor.hash.slice("#/steps".length)]);
-    for (const [anchor, path] of [...ofPath, ...ofChoices]) {
-      if (!app.showPerStateProperties() || !path) {
-        delete anchor.dataset.verdict;
-        anchor.title = "";
-        continue;
+  // Shows the selected step. Of the changes that happen meanwhile, only the last is shown.
+  follow() {
+    const { explorer } = this, { viewer } = explorer;
+    if (!viewer) return;
+    // A move brings its verdicts, and the rest can wait for a pause.
+    const waits = viewer.isPlaying && viewer.isAtEnd;
+    one(".main-flex").classList.toggle("waits", waits);
+    this.isDue = !waits;
+    if (waits || this.isAsking) return;
+    this.isAsking = true;
+    explorer.busy(async () => {
+      while (this.isDue) {
+        this.isDue = false;
+        await this.update();
       }
-      if (!verdictsAt.has(path)) verdictsAt.set(path, fetch(`.properties${path}`).then(response => response.json()));
-      const violated = (await verdictsAt.get(path)).filter(property => property.verdict === "violated").map(property => property.name);
-      if (!app.showPerStateProperties()) return;
-      anchor.dataset.verdict = violated.length > 0 ? "⚠" : "✓";
-      anchor.title = violated.length > 0 ? `Fail here or from here on: ${violated.join(", ")}` : "No property fails here";
+      this.isAsking = false;
+    });
+  }
+
+  async update() {
+    const { explorer } = this, { viewer } = explorer, place = explorer.placeOf(viewer.at);
+    let verdicts = [], next = { groups: [] }, problem = "No step changes anything.";
+    try {
+      verdicts = await explorer.ask("properties", place);
+      if (!this.isDue) next = await explorer.ask("next", place);
+    } catch (error) {
+      problem = error.message;
+    }
+    if (this.isDue || (viewer.isPlaying && viewer.isAtEnd)) return;
+    this.showVerdicts(verdicts);
+    app.selectedStep(next);
+    const showsState = app.isCompleteState() || !next.outcome;
+    one(".main-flex-right h2").textContent = showsState ? `The state ${this.moment}` : `The effects of step ${next.id}`;
+    this.showChoices(next.groups, problem);
+    const rows = this.pathBox.open ? viewer.frames.slice(0, viewer.drawn + 1) : [];
+    this.path.replaceChildren(...rows.map(({ id }, at) => {
+      const text = at > 0 ? `${id}. ${one(".input", viewer.diagram.steps[at - 1]).textContent}` : "The start";
+      return this.item(text, explorer.placeOf(at), () => viewer.jump(at), at === viewer.at);
+    }));
+    for (const link of app.showPerStateProperties() ? all("li > a[href='#']", one(".main-flex")) : []) {
+      if (this.isDue || !link.place) continue;
+      const violated = (await explorer.ask("properties", link.place).catch(() => null))?.filter(fails);
+      if (violated) link.dataset.verdict = violated.length > 0 ? "⚠" : "✓";
+      link.title = violated?.map(({ name }) => name).join(", ") ?? "";
     }
   }
-  app.showPerStateProperties.subscribe(isOn => { pathBox.open ||= isOn; markStates(); });
 
-  function showChoices(path, groups) {
-    choices.replaceChildren(...groups.map(({ name, steps }) => {
-      const items = steps.map(({ index, text }) => element("li", {}, link(`#/steps${path}/${index}`, text)));
-      return folded(`${name} (${steps.length})`, element("ul", {}, ...items));
+  get moment() {
+    const { at, id } = this.explorer.viewer;
+    return at > 0 ? `after step ${id}` : "at the start";
+  }
+
+  // Both halves of the page list these verdicts.
+  showVerdicts(verdicts) {
+    const list = chosen => element("ul", {}, ...chosen.map(one => element("li", { className: one.verdict }, one.name)));
+    this.heading.textContent = `Properties ${this.moment}`;
+    this.properties.replaceChildren(...Object.entries(FINDINGS).flatMap(([finding, heading]) => {
+      const chosen = verdicts.filter(({ verdict }) => verdict === finding);
+      return chosen.length > 0 ? folded(`${heading}: ${chosen.length}`, list(chosen)) : [];
     }));
-    choices.append(element("p", {}, groups.length > 0 ? "Steps that change nothing are left out." : "No step changes anything."));
-    markStates();
+    const safety = verdicts.filter(one => one.is_safety);
+    const { true: violated = [], false: holds = [] } = Object.groupBy(safety, one => one.verdict === "violated");
+    const summary = element("summary", {}, `Safety at this step: ${holds.length} of ${safety.length} hold`);
+    // A protocol's own properties come last, and matter more here.
+    this.explorer.safety.replaceChildren(summary, list([...violated, ...holds.reverse()]));
+    this.explorer.safety.hidden = safety.length === 0;
   }
 
-  function update() {
-    const selected = app.selectedStep().path;
-    // Before its initial state stateright has an empty one, which shows nothing.
-    if (!selected) return;
-    const moment = stepsOf(selected) === 0 ? "before step 1" : `after step ${stepsOf(selected)}`;
-    propertiesHeading.textContent = `Properties ${moment}`;
-    const showsState = app.isCompleteState() || !app.selectedStep().outcome;
-    stateHeading.textContent = showsState ? `The state ${moment}` : `The effects of step ${stepsOf(selected)}`;
-    ask("choices", selected, choices, groups => showChoices(selected, groups));
-    ask("properties", selected, properties, showProperties);
+  showChoices(groups, problem) {
+    const { explorer } = this, { viewer, selected } = explorer, { live } = viewer;
+    // A playground would deliver any message that was ever sent, but the page knows which are lost.
+    const canArrive = key => viewer.scene.flights.some(flight => flight.key === key && !viewer.scene.blocked.has(laneName(flight)));
+    const choice = ({ text, path, move, is_delivery }) => {
+      if (path) return this.item(text, { path, moves: [] }, () => explorer.busy(() => explorer.branch(path)));
+      const place = { ...selected, moves: [...selected.moves, move] };
+      return is_delivery && !canArrive(move) ? [] : this.item(text, place, () => live.act(() => live.take(move)));
+    };
+    const lists = groups.map(([name, steps]) => [name, steps.flatMap(choice)]).filter(([, items]) => items.length > 0);
+    this.choices.replaceChildren(
+      ...lists.map(([name, items]) => folded(`${name} (${items.length})`, element("ul", {}, ...items))),
+      element("p", {}, lists.length > 0 ? "Steps that change nothing are left out." : problem));
   }
-  // stateright walks back to the selected state one step at a time, so the update waits for the
-  // end.
-  for (const observed of [app.selectedStep, app.isCompleteState]) observed.subscribe(() => queueMicrotask(update));
 
-  return () => {
-    const runToCompletion = statusHeading.querySelector("button");
-    if (runToCompletion.disabled) return;
-    runToCompletion.disabled = true;
-    statusHeading.after(element("p", { id: "no-search" }, "This button is off. A playground or a random run has no bounds, so a search would only fill the memory."));
-  };
+  item(text, place, act, isSelected) {
+    const onclick = event => {
+      event.preventDefault();
+      act();
+    };
+    return element("li", {}, element("a", { href: "#", place, onclick, className: isSelected ? "is-selected-state" : "" }, text));
+  }
 }

@@ -9,7 +9,7 @@ use crate::explanation::Evidence;
 use crate::property::Kind;
 use crate::state::ModelState;
 use crate::traces::counterexample::past::Past;
-use crate::traces::counterexample::witnesses;
+use crate::traces::counterexample::{missed_goal, witnesses};
 
 /// The finding of a safety property whose condition returns a plain `bool`.
 pub const NO_EVIDENCE: &str = "The property does not say why it is false. With `require!`, it can.";
@@ -50,10 +50,17 @@ pub(super) fn of(
             Some("Nothing more is bound to happen, so the goal is never reached.".to_owned())
         }
     };
-    (
-        Vec::from_iter(sentence),
-        witnesses::unanswered(model, end.state),
-    )
+    let unanswered = witnesses::unanswered(model, end.state);
+    let mut sentences = Vec::from_iter(sentence);
+    // The only node of a timed cluster is none that its diagram shows.
+    if !model.has_members() {
+        let obstacle = missed_goal::obstacle(model, &property.condition, end.state, end.suffix);
+        let running = unanswered
+            .is_empty()
+            .then(|| missed_goal::running_nodes(end.state));
+        sentences.extend(obstacle.or(running));
+    }
+    (sentences, unanswered)
 }
 
 fn of_safety(

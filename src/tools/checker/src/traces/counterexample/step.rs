@@ -81,6 +81,9 @@ impl<'a> Describer<'a> {
         let ghost = &last.environment.ghost;
         let answer = |event| ghost.answer(event).map(|(_, answer)| answer_kind(&answer));
         step.answers = effect.events.iter().map(answer).collect();
+        if model.is_playground() && step.answers.contains(&Some(AnswerKind::Refused)) {
+            step.takers = takers(model, last, node, input);
+        }
         let origins = origins(|| _ = model.recompute(last, node, input, outcomes));
         step.sources = sources(&effect, &origins);
         let correct = correct_outcome(model, last, node, input, outcomes);
@@ -95,6 +98,31 @@ impl<'a> Describer<'a> {
             }
         }
     }
+}
+
+/// For a call, the other nodes of the same kind that would not refuse it at once.
+fn takers(
+    model: &DynModel,
+    last: &ModelState,
+    node: NodeId,
+    input: &NodeInput<'_>,
+) -> Option<Vec<u64>> {
+    let kind = |id| {
+        let view = model.print_node(id, last.node(id)?).state_view;
+        Some(view.unwrap_or_default().kind().to_owned())
+    };
+    let takes = |other: &NodeId| {
+        let effect = model.effect_of(last, *other, input, &[]);
+        effect.is_some_and(|effect| {
+            let ghost = &last.environment.ghost;
+            let is_refusal = |event| matches!(ghost.answer(event), Some((_, Answer::Refused)));
+            let is_refused = effect.events.iter().any(is_refusal);
+            effect.failure.is_none() && !is_refused
+        })
+    };
+    let peers = NodeSet::first(model.len()).into_iter();
+    let peers = peers.filter(|other| *other != node && kind(*other) == kind(node));
+    matches!(input, NodeInput::Call(_)).then(|| peers.filter(takes).map(|id| id.0).collect())
 }
 
 /// Describes one action that is taken in `last`, apart from its run.

@@ -1,6 +1,6 @@
-// Stepping and searching. Without this script every page still shows all its steps and links.
+// Stepping and searching. All steps and links show without it.
 "use strict";
-document.documentElement.classList.add("js");
+one("html").classList.add("js");
 if (one(".run")) stepThrough();
 if (one("#query")) search();
 
@@ -18,13 +18,12 @@ function search() {
   const plain = text => ` ${words(text).join(" ")} `;
   const entries = all("li", list).map(item => ({ item, real: all("p", item).length / 10, title: plain(one("a", item).text), text: plain(`${item.textContent} ${item.dataset.words}`) }));
   function update() {
-    // A word matches the beginning of one, a number only itself. The address of an issue counts as
-    // its name.
+    // A word matches by its stem, a number only itself, an issue's address by its name.
     const asked = words(field.value.replace(/\S*github\.com|\b(issues?|pull)\b/g, ""));
-    const terms = asked.map(word => /\d/.test(word) ? ` ${word} ` : ` ${word.replace(/(...)s$/, "$1")}`), phrase = ` ${asked.join(" ")}`;
+    const terms = asked.map(word => /\d/.test(word) ? ` ${word} ` : ` ${word.replace(/(...+?)(ations?|ions?|ing|ed|ies|i?ty|l?y|en(t|c[ey])|(?<=b)(le|ility)|(?<=h)es|s)$/, "$1")}`), phrase = ` ${asked.join(" ")}`;
     const fits = text => terms.length > 0 && terms.every(term => text.includes(term));
     const rank = ({ title, text, real }) => 2 * text.includes(phrase) + title.includes(phrase) + fits(title) + real;
-    const found = entries.filter(entry => fits(entry.text)).sort((a, b) => rank(b) - rank(a));
+    const found = entries.filter(({ text }) => fits(text)).sort((a, b) => rank(b) - rank(a));
     list.replaceChildren(...found.map(entry => entry.item));
     for (const bug of all("p", list)) bug.hidden = !fits(plain(bug.textContent));
     list.hidden = !found.length;
@@ -32,6 +31,6 @@ function search() {
   }
   field.value = new URLSearchParams(location.search).get("q") ?? "";
   field.oninput = () => { update(); history.replaceState(null, "", `?${new URLSearchParams({ q: field.value })}`); };
-  field.form.onsubmit = event => { event.preventDefault(); one("a", list)?.focus(); };
+  field.form.onsubmit = () => { one("a", list)?.focus(); return false; };
   update();
 }
