@@ -31,7 +31,9 @@ use properties::{
 /// The CAP store, with its models and seeded bugs.
 pub fn protocol() -> Suite {
     let summary = "the CAP store: consistent or available, and never both during a partition";
-    let mut suite = Suite::named("cap_store", summary).source("src/papers/src/cap_store.rs");
+    let mut suite = Suite::named("cap_store", summary)
+        .source("src/papers/src/cap_store.rs")
+        .keywords(&["CAP theorem", "Brewer", "CP", "AP", "availability"]);
     consistent_models(&mut suite);
     available_models(&mut suite);
     write_all(&mut suite);

@@ -1,11 +1,14 @@
 //! The properties of the two modes of the CAP store, and the models that have them.
 
+use std::fmt;
+
 use quorate_checker::calls::{Calls, OfCalls as _, OperationOf, SERVES_WHILE_PARTITION};
 use quorate_checker::histories::{self, check_function};
 use quorate_checker::prelude::*;
 use quorate_checker::state::Snapshot;
 use quorate_machine::protocol::{Answer, Numbered};
 use quorate_papers::cap_store::{Call, Cap, Disk, Key, Message, Record, Timer, Version};
+use serde::{Deserialize, Serialize};
 
 use super::{KEY, Limits, abstraction, obsolete, put, state_view};
 
@@ -63,12 +66,24 @@ const NEW_CALL: CallId = 1_000;
 pub(crate) type Model = ModelOf<Cap>;
 pub(crate) type View<'a> = Snapshot<'a, MachineOf<Cap>, Calls<Cap>>;
 
+/// A version of a key, which [`ONE_VALUE`] allows only one value.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+struct VersionOf(Key, Version);
+
+impl fmt::Debug for VersionOf {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self(key, (time, writer)) = self;
+        write!(f, "The record of {key:?} by {writer} at time {time}")
+    }
+}
+
 // ---- The models ----
 
 /// The model of a row, with only the properties that the store has at all levels.
 pub(crate) fn model(mode: Cap, bounds: &BoundsOf<Cap, Limits>) -> Model {
-    fn named(key: &Key, record: &Record) -> ((Key, Version), Option<String>) {
-        ((key.clone(), record.version()), record.value.clone())
+    fn named(key: &Key, record: &Record) -> (VersionOf, Option<String>) {
+        let version = VersionOf(key.clone(), record.version());
+        (version, record.value.clone())
     }
     bounds
         .model_of(mode)

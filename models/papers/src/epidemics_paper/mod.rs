@@ -24,7 +24,14 @@ use properties::{
 pub fn protocol() -> Suite {
     let summary = "epidemics as in the paper: rumor mongering, backed up by anti-entropy, with \
         death certificates";
-    let mut suite = Suite::named("epidemics_paper", summary).source("src/papers/src/epidemics.rs");
+    let mut suite = Suite::named("epidemics_paper", summary)
+        .source("src/papers/src/epidemics.rs")
+        .keywords(&[
+            "gossip",
+            "anti-entropy",
+            "rumor mongering",
+            "eventual consistency",
+        ]);
     models(&mut suite);
     bugs::add(&mut suite);
     suite.narrated(include_str!("narrations.md"))

@@ -317,7 +317,9 @@ fn describe(place: Place) -> String {
 /// bugs, so that each has a trace.
 pub fn protocol() -> Suite {
     let summary = "the CAP matrix: what a store lacks, by the nodes that gets and puts need";
-    let mut suite = Suite::named("matrix", summary).source("src/papers/src/cap_store.rs");
+    let mut suite = Suite::named("matrix", summary)
+        .source("src/papers/src/cap_store.rs")
+        .keywords(&["CAP theorem", "consistency levels", "tunable consistency"]);
     for place in Place::all() {
         let about: &str = describe(place).leak();
         for property in PROPERTIES {

@@ -26,7 +26,9 @@ use properties::{
 /// Paxos as in the paper, with its models and seeded bugs.
 pub fn protocol() -> Suite {
     let summary = "Paxos as in \"Paxos Made Simple\": the choice of one value, in one file";
-    let mut suite = Suite::named("paxos_paper", summary).source("src/papers/src/paxos.rs");
+    let mut suite = Suite::named("paxos_paper", summary)
+        .source("src/papers/src/paxos.rs")
+        .keywords(&["consensus", "Synod", "single-decree Paxos"]);
     models(&mut suite);
     bugs::add(&mut suite);
     suite.narrated(include_str!("narrations.md"))

@@ -36,7 +36,14 @@ use properties::{equivocating, serving};
 /// PBFT as in the paper, with its models and seeded bugs.
 pub fn protocol() -> Suite {
     let summary = "PBFT as in the paper of 1999: the normal case and the view change, in one file";
-    let mut suite = Suite::named("pbft_paper", summary).source("src/papers/src/pbft.rs");
+    let mut suite = Suite::named("pbft_paper", summary)
+        .source("src/papers/src/pbft.rs")
+        .keywords(&[
+            "BFT",
+            "Byzantine fault tolerance",
+            "Byzantine generals",
+            "consensus",
+        ]);
     from_boot(&mut suite);
     normal_case(&mut suite);
     view_changes(&mut suite);

@@ -32,7 +32,14 @@ use properties::{Model, model};
 /// Raft as in the paper, with its models and seeded bugs.
 pub fn protocol() -> Suite {
     let summary = "Raft as in its paper: Figure 2 in one file, without extensions";
-    let mut suite = Suite::named("raft_paper", summary).source("src/papers/src/raft.rs");
+    let mut suite = Suite::named("raft_paper", summary)
+        .source("src/papers/src/raft.rs")
+        .keywords(&[
+            "consensus",
+            "leader election",
+            "state machine replication",
+            "SMR",
+        ]);
     models(&mut suite);
     bugs::add(&mut suite);
     reductions(&mut suite);

@@ -26,7 +26,9 @@ use properties::{model, returning_before_a_timeout, serving_despite};
 /// The strong store, with its models and seeded bugs.
 pub fn protocol() -> Suite {
     let summary = "the strong store: two phases, a majority, and terms that fence off old leaders";
-    let mut suite = Suite::named("strong_store", summary).source("src/papers/src/strong_store.rs");
+    let mut suite = Suite::named("strong_store", summary)
+        .source("src/papers/src/strong_store.rs")
+        .keywords(&["strong consistency", "primary-backup", "leader election"]);
     models(&mut suite);
     deep_models(&mut suite);
     bugs::add(&mut suite);

@@ -237,11 +237,13 @@ impl ClientHistory {
             // A retry must get the first reply again.
             let operations = self.history.operations();
             let first = operations.iter().find(|operation| operation.id == id);
-            let first = first.and_then(|first| first.reply);
-            let is_same = require!(
-                first == Some(reply),
-                "The operation {id} gets the reply {reply:?}, and its earlier one is {first:?}."
-            );
+            let is_same = match first.and_then(|first| first.reply) {
+                Some(first) => require!(
+                    first == reply,
+                    "The operation {id} gets the reply {reply:?}, and its earlier one is {first:?}."
+                ),
+                None => Err(format!("No client has called the operation {id}.").into()),
+            };
             self.violations.check(LINEARIZABLE, is_same);
         }
         self.check();

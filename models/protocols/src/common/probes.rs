@@ -98,12 +98,8 @@ impl<M: Machine> Probe<M> {
                 Input::Message { from, message } => format!("receives from {from}: {message:?}"),
                 Input::Timer(timer) => format!("has its timer fire: {timer:?}"),
             };
-            let step = format!(
-                "The copy {input}. It sends {:?}, emits {:?}, and changes [{}].",
-                reaction.sent,
-                reaction.events,
-                changed_fields(&before, &self.state).join("; ")
-            );
+            let changes = changed_fields(&before, &self.state);
+            let step = step_in_words(&input, &reaction.sent, &reaction.events, &changes);
             STEPS.with_borrow_mut(|steps| steps.push(step));
         }
         reaction
@@ -141,6 +137,30 @@ impl<M: Machine> Probe<M> {
             && reaction.started.is_empty()
             && reaction.events.is_empty()
     }
+}
+
+/// One step of a probe, in two sentences. The largest number, with which a probe stands for any
+/// that is large enough, is given by its name.
+fn step_in_words(
+    input: &str,
+    sent: &[(NodeId, impl fmt::Debug)],
+    events: &[impl fmt::Debug],
+    changes: &[String],
+) -> String {
+    let mut effects = Vec::new();
+    for (to, message) in sent {
+        effects.push(format!("sends {to} {message:?}"));
+    }
+    effects.extend(events.iter().map(|event| format!("emits {event:?}")));
+    if !changes.is_empty() {
+        effects.push(format!("changes its state: {}", changes.join("; ")));
+    }
+    let effects = if effects.is_empty() {
+        "sends nothing, and keeps its state".to_owned()
+    } else {
+        effects.join(", and ")
+    };
+    format!("The copy {input}. It {effects}.").replace(&u64::MAX.to_string(), "u64::MAX")
 }
 
 /// Turns `rule`, a test of one node, into a condition that every running node passes it. `rule`
@@ -205,4 +225,18 @@ pub fn always<M: Machine, G: Ghost<Variant<M>>>(
         passes(&Probe::new(&machines[index], state.clone(), timers))
     });
     model.always(of_nodes(name), condition)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{NodeId, step_in_words};
+
+    #[test]
+    fn a_step_is_told_without_tuples_and_without_the_largest_number() {
+        let sent = [(NodeId(1), Some(u64::MAX))];
+        assert_eq!(
+            step_in_words("gets a call", &sent, &['A'], &[]),
+            "The copy gets a call. It sends n1 Some(u64::MAX), and emits 'A'."
+        );
+    }
 }

@@ -19,7 +19,9 @@ use properties::{
 /// Back-off, its models and its seeded bugs.
 pub fn protocol() -> Suite {
     let summary = "exponential back-off with jitter: clients that collided retry at random times";
-    let mut suite = Suite::named("backoff", summary).source("src/protocols/src/clients/backoff.rs");
+    let mut suite = Suite::named("backoff", summary)
+        .source("src/protocols/src/clients/backoff.rs")
+        .keywords(&["exponential backoff", "thundering herd"]);
     models(&mut suite);
     bugs::add(&mut suite);
     suite.narrated(include_str!("narrations.md"))

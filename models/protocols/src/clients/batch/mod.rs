@@ -25,7 +25,9 @@ use properties::{BatchBounds, Model, SERVER, reaching, reading, with_crash_effec
 /// Batching, its models and its seeded bugs.
 pub fn protocol() -> Suite {
     let summary = "batching: no item is appended twice, and each batcher's items keep their order";
-    let mut suite = Suite::named("batch", summary).source("src/protocols/src/clients/batch.rs");
+    let mut suite = Suite::named("batch", summary)
+        .source("src/protocols/src/clients/batch.rs")
+        .keywords(&["request batching"]);
     deployed::add(&mut suite);
     models(&mut suite);
     bugs::add(&mut suite);

@@ -26,7 +26,9 @@ use properties::{Model, call, crashing_before_an_invalidation, reaching, with_ov
 /// The cache, its models and its seeded bugs.
 pub fn protocol() -> Suite {
     let summary = "a read-through cache: values of known age, and stale ones only if allowed";
-    let mut suite = Suite::named("cache", summary).source("src/protocols/src/clients/cache.rs");
+    let mut suite = Suite::named("cache", summary)
+        .source("src/protocols/src/clients/cache.rs")
+        .keywords(&["cache invalidation", "TTL"]);
     models(&mut suite);
     bugs::add(&mut suite);
     deployed::add(&mut suite);

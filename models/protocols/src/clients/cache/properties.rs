@@ -162,11 +162,12 @@ pub(super) fn crashing_before_an_invalidation(model: Model) -> Model {
 pub(super) fn with_overtaking(model: Model) -> Model {
     probes::always(model, OVERTAKEN, |node| {
         let window = node.machine().waiting_max as u64;
+        let known = node.machine().window_start(&node.state.durable, NodeId(1));
         let mut store = node.clone();
         let mut executes = |number| {
             let write = Message::Write {
                 request: RequestId {
-                    incarnation: u64::MAX,
+                    incarnation: known.incarnation + 1,
                     number,
                 },
                 key: KEY.into(),

@@ -26,7 +26,15 @@ use requests::{Op, add};
 /// The service, its models and its seeded bugs.
 pub fn protocol() -> Suite {
     let summary = "at-most-once execution, and callers with retries, circuit breaker and bulkhead";
-    let mut suite = Suite::named("retries", summary).source("src/protocols/src/clients/retries.rs");
+    let mut suite = Suite::named("retries", summary)
+        .source("src/protocols/src/clients/retries.rs")
+        .keywords(&[
+            "idempotency",
+            "exactly once",
+            "at most once",
+            "deduplication",
+            "circuit breaker",
+        ]);
     models(&mut suite);
     bugs::add(&mut suite);
     reductions(&mut suite);

@@ -45,8 +45,9 @@ const VOTED: [PrefixStep<Message, Timer>; 4] = [
 /// Paxos Commit, its models and its seeded bugs.
 pub fn protocol() -> Suite {
     let summary = "Paxos Commit: nodes never disagree, and no single crash blocks them";
-    let mut suite =
-        Suite::named("paxos_commit", summary).source("src/protocols/src/commit/paxos_commit.rs");
+    let mut suite = Suite::named("paxos_commit", summary)
+        .source("src/protocols/src/commit/paxos_commit.rs")
+        .keywords(&["non-blocking atomic commit", "distributed transactions"]);
     models(&mut suite);
     bugs::add(&mut suite);
     soundness_checks(&mut suite);

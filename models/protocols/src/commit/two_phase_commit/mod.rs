@@ -28,7 +28,8 @@ use specification::refinement_check;
 pub fn protocol() -> Suite {
     let summary = "two-phase commit: nodes never disagree, but a dead coordinator blocks them";
     let mut suite = Suite::named("two_phase_commit", summary)
-        .source("src/protocols/src/commit/two_phase_commit.rs");
+        .source("src/protocols/src/commit/two_phase_commit.rs")
+        .keywords(&["2PC", "atomic commit", "distributed transactions"]);
     models(&mut suite);
     bugs::add(&mut suite);
     soundness_checks(&mut suite);

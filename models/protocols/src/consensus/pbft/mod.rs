@@ -66,7 +66,15 @@ type Replica = Pbft<Symbolic>;
 /// PBFT, with its models and seeded bugs.
 pub fn protocol() -> Suite {
     let summary = "Practical Byzantine fault tolerance: a replicated store with Byzantine replicas";
-    let mut suite = Suite::named("pbft", summary).source("src/protocols/src/consensus/pbft.rs");
+    let mut suite = Suite::named("pbft", summary)
+        .source("src/protocols/src/consensus/pbft.rs")
+        .keywords(&[
+            "BFT",
+            "Byzantine generals",
+            "consensus",
+            "state machine replication",
+            "SMR",
+        ]);
     with_one_deployed_request(&mut suite);
     with_byzantine_clients(&mut suite);
     with_correct_clients(&mut suite);

@@ -66,7 +66,14 @@ type Model<G = History> = ClusterModel<Member, G>;
 /// Raft, its models and its seeded bugs.
 pub fn protocol() -> Suite {
     let summary = "Raft: a replicated log, and the key-value store that it makes";
-    let mut suite = Suite::named("raft", summary).source("src/protocols/src/consensus/raft.rs");
+    let mut suite = Suite::named("raft", summary)
+        .source("src/protocols/src/consensus/raft.rs")
+        .keywords(&[
+            "consensus",
+            "leader election",
+            "state machine replication",
+            "SMR",
+        ]);
     from_boot(&mut suite);
     core_models(&mut suite);
     option_models(&mut suite);

@@ -34,7 +34,15 @@ type VsrBounds = BoundsOf<Vsr, Limits>;
 pub fn protocol() -> Suite {
     let summary = "Viewstamped Replication: a replicated log in memory, with two errors of the \
                    paper corrected";
-    let mut suite = Suite::named("vsr", summary).source("src/protocols/src/consensus/vsr.rs");
+    let mut suite = Suite::named("vsr", summary)
+        .source("src/protocols/src/consensus/vsr.rs")
+        .keywords(&[
+            "VR",
+            "consensus",
+            "primary-backup",
+            "state machine replication",
+            "SMR",
+        ]);
     models(&mut suite);
     larger_models(&mut suite);
     bugs::add(&mut suite);

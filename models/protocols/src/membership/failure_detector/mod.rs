@@ -52,7 +52,8 @@ const ROUNDS: u32 = 60;
 pub fn protocol() -> Suite {
     let summary = "failure detectors: heartbeats, and timeouts that adapt";
     let mut suite = Suite::named("failure_detector", summary)
-        .source("src/protocols/src/membership/failure_detector.rs");
+        .source("src/protocols/src/membership/failure_detector.rs")
+        .keywords(&["heartbeat", "eventually perfect"]);
     models(&mut suite);
     bugs::add(&mut suite);
     suite.narrated(include_str!("narrations.md"))

@@ -85,7 +85,9 @@ type LeaseBounds = Bounds<Lease, Request, Limits>;
 /// Leases, their models and their seeded bugs.
 pub fn protocol() -> Suite {
     let summary = "leases and fencing: one holder while clocks are good, always one per token";
-    let mut suite = Suite::named("lease", summary).source("src/protocols/src/membership/lease.rs");
+    let mut suite = Suite::named("lease", summary)
+        .source("src/protocols/src/membership/lease.rs")
+        .keywords(&["distributed lock", "mutual exclusion", "fencing token"]);
     models(&mut suite);
     bugs::add(&mut suite);
     suite.narrated(include_str!("narrations.md"))

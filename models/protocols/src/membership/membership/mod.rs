@@ -61,7 +61,9 @@ const NEW_CALL: CallId = 100;
 /// The composition of SWIM and the singleton service, its models and its seeded bugs.
 pub fn protocol() -> Suite {
     let summary = "membership: SWIM detects failures, and one of the live workers runs the service";
-    let mut suite = Suite::named("membership", summary).source("src/protocols/src/membership.rs");
+    let mut suite = Suite::named("membership", summary)
+        .source("src/protocols/src/membership.rs")
+        .keywords(&["group membership", "failover"]);
     models(&mut suite);
     bugs::add(&mut suite);
     deployed::add(&mut suite);

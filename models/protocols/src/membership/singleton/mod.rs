@@ -102,8 +102,9 @@ fn view_of(seen: NodeSet) -> Call {
 /// The singleton service, its models and its seeded bugs.
 pub fn protocol() -> Suite {
     let summary = "a singleton service: one writer per epoch, whatever its detectors believe";
-    let mut suite =
-        Suite::named("singleton", summary).source("src/protocols/src/membership/singleton.rs");
+    let mut suite = Suite::named("singleton", summary)
+        .source("src/protocols/src/membership/singleton.rs")
+        .keywords(&["leader election", "failover"]);
     models(&mut suite);
     bugs::add(&mut suite);
     suite.narrated(include_str!("narrations.md"))

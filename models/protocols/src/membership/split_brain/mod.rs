@@ -98,8 +98,9 @@ type ClusterBounds = Bounds<SplitBrain, (), Limits>;
 pub fn protocol() -> Suite {
     let summary =
         "split-brain prevention: each node decides alone which side of a partition stays active";
-    let mut suite =
-        Suite::named("split_brain", summary).source("src/protocols/src/membership/split_brain.rs");
+    let mut suite = Suite::named("split_brain", summary)
+        .source("src/protocols/src/membership/split_brain.rs")
+        .keywords(&["split-brain resolver", "partition"]);
     models(&mut suite);
     bugs::add(&mut suite);
     suite.narrated(include_str!("narrations.md"))

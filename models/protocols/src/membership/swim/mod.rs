@@ -34,7 +34,9 @@ type SwimBounds = Bounds<Swim, Call, Limits>;
 /// SWIM, its models and its seeded bugs.
 pub fn protocol() -> Suite {
     let summary = "SWIM: membership and failure detection, by each member for itself";
-    let mut suite = Suite::named("swim", summary).source("src/protocols/src/membership/swim.rs");
+    let mut suite = Suite::named("swim", summary)
+        .source("src/protocols/src/membership/swim.rs")
+        .keywords(&["gossip", "group membership", "failure detector"]);
     models(&mut suite);
     bugs::add(&mut suite);
     deployed::add(&mut suite);

@@ -40,7 +40,14 @@ type Model = ClusterModel<Member, History>;
 /// The causal store, with its models and seeded bugs.
 pub fn protocol() -> Suite {
     let summary = "the causal store: no node applies a write before its causes, or blocks another";
-    let mut suite = Suite::named("causal", summary).source("src/protocols/src/storage/causal.rs");
+    let mut suite = Suite::named("causal", summary)
+        .source("src/protocols/src/storage/causal.rs")
+        .keywords(&[
+            "causal consistency",
+            "causal broadcast",
+            "vector clocks",
+            "session guarantees",
+        ]);
     deployed::add_from_boot(&mut suite);
     broadcast_models(&mut suite);
     session_models(&mut suite);

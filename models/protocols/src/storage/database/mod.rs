@@ -50,8 +50,14 @@ type Nodes<'a> = [&'a NodeState<Variant<Database>>];
 /// The database, with its models and seeded bugs.
 pub fn protocol() -> Suite {
     let summary = "Dynamo and Cassandra: quorums, repair, hints, tombstones, transactions";
-    let mut suite =
-        Suite::named("database", summary).source("src/protocols/src/storage/database.rs");
+    let mut suite = Suite::named("database", summary)
+        .source("src/protocols/src/storage/database.rs")
+        .keywords(&[
+            "Dynamo",
+            "Cassandra",
+            "leaderless replication",
+            "tunable consistency",
+        ]);
     from_boot::add(&mut suite);
     models(&mut suite);
     bugs::add(&mut suite);

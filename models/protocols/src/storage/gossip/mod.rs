@@ -46,7 +46,9 @@ type GossipBounds = Bounds<Gossip, Request, Limits>;
 /// Gossip, with its models and seeded bugs.
 pub fn protocol() -> Suite {
     let summary = "gossip: every node answers at once, and all converge";
-    let mut suite = Suite::named("gossip", summary).source("src/protocols/src/storage/gossip.rs");
+    let mut suite = Suite::named("gossip", summary)
+        .source("src/protocols/src/storage/gossip.rs")
+        .keywords(&["anti-entropy", "epidemic", "eventual consistency", "CRDT"]);
     deployed::add_from_boot(&mut suite);
     exchange_models(&mut suite);
     tree_models(&mut suite);

@@ -24,8 +24,9 @@ type Replica = Sync<SymbolicHash>;
 /// Data synchronization, with its models and seeded bugs.
 pub fn protocol() -> Suite {
     let summary = "data synchronization: replicas find their differences by a tree of digests";
-    let mut suite =
-        Suite::named("merkle_sync", summary).source("src/protocols/src/storage/merkle_sync.rs");
+    let mut suite = Suite::named("merkle_sync", summary)
+        .source("src/protocols/src/storage/merkle_sync.rs")
+        .keywords(&["anti-entropy", "Merkle tree", "hash tree"]);
     models(&mut suite);
     bugs::add(&mut suite);
     suite.narrated(include_str!("narrations.md"))

@@ -36,7 +36,8 @@ use properties::{
 pub fn protocol() -> Suite {
     let summary = "a quorum register: linearizable reads and writes while a majority is up";
     let mut suite = Suite::named("quorum_register", summary)
-        .source("src/protocols/src/storage/quorum_register.rs");
+        .source("src/protocols/src/storage/quorum_register.rs")
+        .keywords(&["ABD", "Attiya, Bar-Noy and Dolev", "atomic register"]);
     models(&mut suite);
     bugs::add(&mut suite);
     deployed::add(&mut suite);

@@ -78,8 +78,9 @@ const ROUNDS: u32 = 60;
 /// Ring changes, with their models and seeded bugs.
 pub fn protocol() -> Suite {
     let summary = "ring changes: a node joins or leaves the database, which keeps its guarantees";
-    let mut suite =
-        Suite::named("rebalance", summary).source("src/protocols/src/storage/rebalance.rs");
+    let mut suite = Suite::named("rebalance", summary)
+        .source("src/protocols/src/storage/rebalance.rs")
+        .keywords(&["Dynamo", "Cassandra", "consistent hashing", "sharding"]);
     from_boot::add(&mut suite);
     models::add(&mut suite);
     transactions::add(&mut suite);

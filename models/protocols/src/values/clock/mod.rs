@@ -62,7 +62,14 @@ pub const WITHIN_DRIFT: Property = Property {
 pub fn protocol() -> Suite {
     let summary =
         "logical clocks: Lamport clocks, vector clocks, hybrid clocks and dotted versions";
-    let mut suite = Suite::named("clock", summary).source("src/protocols/src/values/clock.rs");
+    let mut suite = Suite::named("clock", summary)
+        .source("src/protocols/src/values/clock.rs")
+        .keywords(&[
+            "Lamport timestamps",
+            "vector clocks",
+            "HLC",
+            "happens-before",
+        ]);
     models(&mut suite);
     bugs::add(&mut suite);
     suite.narrated(include_str!("narrations.md"))

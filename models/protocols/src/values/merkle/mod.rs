@@ -88,7 +88,9 @@ const LETTERS: [&str; 2] = ["a", "b"];
 /// Merkle trees, their models and their seeded bugs.
 pub fn protocol() -> Suite {
     let summary = "Merkle trees: a log that only grows, and proofs for those who know its root";
-    let mut suite = Suite::named("merkle", summary).source("src/protocols/src/values/merkle.rs");
+    let mut suite = Suite::named("merkle", summary)
+        .source("src/protocols/src/values/merkle.rs")
+        .keywords(&["hash tree", "Certificate Transparency"]);
     models(&mut suite);
     bugs::add(&mut suite);
     suite.narrated(include_str!("narrations.md"))

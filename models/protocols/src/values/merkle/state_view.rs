@@ -8,7 +8,7 @@ use quorate_protocols::values::merkle::Head;
 use quorate_protocols::values::merkle::keyed::Place;
 
 use super::comparison::{DEPTH, Replica};
-use super::follower::{Follower, Role, Trust};
+use super::follower::{Follower, LOG, Role, Trust};
 use super::reader::{Reader, Timer};
 use super::symbolic_hash::Term;
 
@@ -29,6 +29,7 @@ pub(super) fn of_follower(node: &Drawn<'_, Variant<Follower>>) -> StateView {
 }
 
 /// A reader keeps no answer, so it is drawn with its request and the number of accepted answers.
+/// The log has a reader's machine too, which never runs, since the log is Byzantine.
 pub(super) fn of_reader(node: &Drawn<'_, Variant<Reader>>) -> StateView {
     let mut facts = Vec::new();
     if let Some(memory) = node.volatile {
@@ -38,7 +39,8 @@ pub(super) fn of_reader(node: &Drawn<'_, Variant<Reader>>) -> StateView {
         }));
         facts.extend((memory.reads > 0).then(|| format!("accepted answer {}", memory.reads)));
     }
-    StateView::new(facts.join(", ")).of_kind("client")
+    let kind = if node.id == LOG { "log" } else { "client" };
+    StateView::new(facts.join(", ")).of_kind(kind)
 }
 
 /// The whole tree of a replica, with a row for each level. The subtrees that its latest comparison
@@ -81,4 +83,17 @@ fn entries(head: &Head<Term>) -> impl Iterator<Item = Tile> {
         let tile = Tile::new(short(&entry.escape_ascii().to_string()));
         tile.colour(entry.iter().copied().map(u64::from).sum())
     })
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_node_that_answers_a_reader_is_drawn_as_the_log() {
+        let suite = super::super::protocol();
+        let model = suite.check("duplicates-last-node").unwrap().model();
+        let nodes = model.print_nodes(&model.booted()).into_iter();
+        let views = nodes.map(|node| node.state_view.unwrap());
+        let kinds: Vec<String> = views.map(|view| view.kind().to_owned()).collect();
+        assert_eq!(kinds, ["log", "client"]);
+    }
 }

@@ -1,6 +1,7 @@
 //! The inputs and outputs of a node besides its messages: client requests, timers and events.
 
 use alloc::vec::Vec;
+use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
@@ -39,7 +40,7 @@ pub enum Timer {
 
 /// The answers to client requests, each with the `call_id` of its request, and events for
 /// observers.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the types of the other fields explain them")]
 pub enum Event {
     /// A batch is prepared: this node has a certificate for the assignment.
@@ -65,6 +66,40 @@ pub enum Event {
     Refused { call_id: CallId, refusal: Refusal },
 }
 
+/// Names each request that took effect as a batch does: `c0#1 by n4`.
+impl fmt::Debug for Event {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Prepared { assignment } => write!(f, "Prepared {{ assignment: {assignment:?} }}"),
+            Self::Executed {
+                sequence,
+                batch,
+                effective,
+            } => {
+                let named = effective.iter().map(|&((by, client), serial)| {
+                    fmt::from_fn(move |f| write!(f, "c{client}#{serial} by {by}"))
+                });
+                let effective: Vec<_> = named.collect();
+                write!(f, "Executed {{ sequence: {sequence:?}, batch: {batch:?}, ")?;
+                write!(f, "effective: {effective:?} }}")
+            }
+            Self::Stabilised { checkpoint } => {
+                write!(f, "Stabilised {{ checkpoint: {checkpoint:?} }}")
+            }
+            Self::Transferred { checkpoint } => {
+                write!(f, "Transferred {{ checkpoint: {checkpoint:?} }}")
+            }
+            Self::Entered { view } => write!(f, "Entered {{ view: {view:?} }}"),
+            Self::Replied { call_id, reply } => {
+                write!(f, "Replied {{ call_id: {call_id}, reply: {reply:?} }}")
+            }
+            Self::Refused { call_id, refusal } => {
+                write!(f, "Refused {{ call_id: {call_id}, refusal: {refusal:?} }}")
+            }
+        }
+    }
+}
+
 /// The reason why a client request was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Refusal {
@@ -73,4 +108,24 @@ pub enum Refusal {
     Busy,
     /// Key and value are larger than [`OPERATION_BYTES_MAX`](super::OPERATION_BYTES_MAX).
     TooLarge,
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec::Vec;
+    use alloc::{format, vec};
+
+    use quorate_machine::NodeId;
+
+    use super::{Batch, Event, Sequence};
+
+    #[test]
+    fn an_execution_names_the_requests_that_took_effect() {
+        let event = Event::Executed {
+            sequence: Sequence::default(),
+            batch: Batch(Vec::new()),
+            effective: vec![((NodeId(4), 0), 1)],
+        };
+        assert!(format!("{event:?}").ends_with(", effective: [c0#1 by n4] }"));
+    }
 }

@@ -33,7 +33,7 @@ impl fmt::Debug for History {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Request(Operation);
 
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum Reply {
     Given(kv::Reply),
     /// The reply to a change that timed out. The change may or may not have taken effect.
@@ -45,6 +45,16 @@ impl fmt::Display for Request {
         match self.0.values().next() {
             Some(new) => write!(f, "{new} if nothing"),
             None => f.write_str("serial read"),
+        }
+    }
+}
+
+/// Prints a reply as the client gets it.
+impl fmt::Debug for Reply {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Given(reply) => write!(f, "{reply:?}"),
+            Self::TimedOut => f.write_str("TimedOut"),
         }
     }
 }
@@ -209,5 +219,15 @@ impl History {
             )
         };
         !self.has_applied() && self.calls.operations().iter().any(sees_a_value)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Reply, kv};
+
+    #[test]
+    fn a_reply_is_printed_as_the_client_gets_it() {
+        assert_eq!(format!("{:?}", Reply::Given(kv::Reply::Done)), "Done");
     }
 }
