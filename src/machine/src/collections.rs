@@ -20,6 +20,8 @@
 //! - **Iterating an ordered map backwards skips entries**, whole nodes of them, from about two
 //!   thousand entries on. `get_next` and `get_prev` find nothing at the border of a node, and
 //!   ranges report a wrong length. [`MapIter`] uses none of these.
+//! - **`Vector` can panic** in operations that [`Seq`] does not offer. So test any new operation of
+//!   `Seq` against a `Vec`.
 //! - `sort` has undefined behaviour even under the more permissive of Miri's aliasing models. Hash
 //!   maps and hash sets iterate in random order, so equal ones differ in hash, order and encoding.
 //!   We use neither `sort` nor the hashed collections.

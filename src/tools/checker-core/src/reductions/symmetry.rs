@@ -8,7 +8,8 @@
 //! model without the reduction.
 //!
 //! The idea is Ip and Dill's, *Better Verification Through Symmetry* (CHDL 1993), with node ids in
-//! the role of their *scalarsets*.
+//! the role of their *scalarsets*. The symmetry of stateright 0.31's actors is not used, because it
+//! ignores the ids inside timers, and so takes different states for one.
 
 use std::collections::HashSet;
 
