@@ -134,13 +134,6 @@ impl Config {
     pub fn read(path: &Path) -> Result<Self, ConfigError> {
         let mistake = |text: &str| ConfigError::Content(path.into(), text.into());
         let text = read(path)?;
-        let table = text.parse::<toml::Table>();
-        if table.is_ok_and(|table| table.contains_key("members") && !table.contains_key("peers")) {
-            return Err(mistake(
-                "this is a config file of the earlier server, whose journals this program cannot \
-                 read: run the program that wrote it, or create a new cluster with `init`",
-            ));
-        }
         let mut config: Self = toml::from_str(&text).map_err(|why| mistake(&why.to_string()))?;
         for id in config.peers.iter().map(|peer| peer.id).chain([config.node]) {
             if id >= 64 || config.peers.iter().filter(|peer| peer.id == id).count() != 1 {

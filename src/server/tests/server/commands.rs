@@ -108,10 +108,6 @@ fn serve_refuses_a_bad_config_and_never_creates_a_journal() {
     cluster.expect(serve, 1, "in use by a running node");
 
     for (text, words) in [
-        (
-            "node = 0\n[[members]]\nid = 0",
-            "a config file of the earlier server",
-        ),
         ("quota = 1", "unknown field `quota`"),
         ("[[", "TOML parse error"),
     ] {
