@@ -68,6 +68,11 @@
 //! The journal holds at most two records in memory. Each is a commit, or about 256 KiB of a
 //! snapshot. A change is never split, and has at most 4 GiB. While it is encoded or decoded, it is
 //! in memory about three times, because the encoding checks its own result.
+//!
+//! # Platforms
+//!
+//! A [`Directory`] needs Unix, and is tested only on Linux. It opens the directory as a file to
+//! flush it, which fails on Windows.
 
 mod block_reader;
 mod directory;

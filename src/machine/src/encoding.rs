@@ -1,8 +1,11 @@
 //! The encoding of all messages, journal changes, commands and snapshots.
 //!
-//! The format is `MessagePack`, with the names of all fields and variants. So stored bytes keep
-//! their meaning when the next release of a program edits its types. An edit is either harmless, or
-//! [`decode`] fails and names what does not fit:
+//! The format is quorate's own. It is based on `MessagePack`, but each map and each set begins with
+//! the byte `0xc1`, which standard decoders refuse.
+//!
+//! It stores the names of all fields and variants. So stored bytes keep their meaning when the next
+//! release of a program edits its types. An edit is either harmless, or [`decode`] fails and names
+//! what does not fit:
 //!
 //! ```
 //! use quorate_machine::encoding::{decode, encode};
@@ -27,9 +30,9 @@
 //!
 //! The types may use any of serde's attributes, such as `flatten`, `tag` and `untagged`. But
 //! [`encode`] reads its bytes back, and refuses a value that has changed on the way. That happens
-//! to a field with `#[serde(skip)]`, and to `Some(None)` and `Some(())`, which `MessagePack` writes
-//! as it writes `None`. Use an enum of your own in place of those two. A value that is nested 256
-//! levels deep is refused too.
+//! to a field with `#[serde(skip)]`, and to `Some(None)` and `Some(())`, which are written like
+//! `None`. Use an enum of your own in place of those two. A value that is nested 256 levels deep is
+//! refused too.
 //!
 //! Unless a type was edited or has a hash table, [`encode`] and [`decode`] each take one pass to
 //! write and one to read. Any other bytes, also hostile ones, take one more pass and a sort for

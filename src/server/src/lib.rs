@@ -1,5 +1,6 @@
 //! Serves quorate's protocols as processes, so that a real client can try each of them. The server
 //! uses only the public interface of the adapter, [`quorate_udp`], with QUIC as its transport.
+//! It needs Unix, and is tested only on Linux.
 //!
 //! ```text
 //! quorate init cluster --protocol raft

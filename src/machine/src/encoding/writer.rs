@@ -1,4 +1,4 @@
-//! Writes values as `MessagePack`.
+//! Writes values in a dialect of `MessagePack`.
 //!
 //! A struct is a map from the names of its fields to their values. A variant with data is a map
 //! with one entry, and a variant without data is its name. Tuples and sequences are lists.
@@ -18,7 +18,8 @@ use rmp::encode::{self, ByteBuf};
 use serde::ser::{self, Serialize, Serializer};
 
 /// Precedes a set or a map. The order of a set is no data, unlike that of a list. A map's entry
-/// with the value `None` is data, unlike a struct's. `MessagePack` leaves this byte unused.
+/// with the value `None` is data, unlike a struct's. `MessagePack` leaves this byte unused,
+/// so its standard decoders refuse it.
 pub(super) const COLLECTION: u8 = 0xc1;
 /// The extension type of a number above `u64::MAX`.
 pub(super) const WIDE_POSITIVE: i8 = 0;
