@@ -1,4 +1,4 @@
-# All gates are in .ci/run, so that they can be run without GitHub.
+# All stages are in .ci/run, so that they can be run without GitHub.
 name: CI
 
 on:
@@ -23,13 +23,13 @@ jobs:
       # Some tests create network namespaces, and Chromium needs shared memory.
       options: --init --privileged --shm-size=1g
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       # The checkout belongs to another user than the container's root.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      # The Redis clients need a newer Node.js than Debian's.
-      - uses: actions/setup-node@v4
+      # The Redis clients and ESLint need a newer Node.js than Debian's.
+      - uses: actions/setup-node@v7
         with:
           node-version: 26
       - run: .ci/run
