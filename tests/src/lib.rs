@@ -1,4 +1,7 @@
-//! The code that several of the suites in `tests/tests` share, or that they share with libFuzzer.
+//! The code that several of the suites in `tests/tests` share, or that they share with libFuzzer
+//! or with `cargo documents`.
 
 pub mod fuzz;
+#[cfg(feature = "registry")]
+pub mod registry;
 pub mod repository;

@@ -1,7 +1,7 @@
 //! Each algorithm of the textbook chapter is checked in a model where it can go wrong.
 //!
 //! The chapter's page names those models, each in one line with seeded bugs that go wrong in it.
-//! It has a line for each row of the README's table. `cargo test` runs every model that it names.
+//! It has a line for each protocol of the chapter. `cargo test` runs every model that it names.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -39,7 +39,7 @@ pub(super) fn models(protocol: &Suite) -> BTreeSet<String> {
 
 pub(super) fn test(registry: &Arc<Vec<Suite>>) -> Trial {
     let shared = Arc::clone(registry);
-    let name = "documents::the chapter's algorithms are checked where they can go wrong";
+    let name = "registry::the chapter's algorithms are checked where they can go wrong";
     trial(name, move || models_can_go_wrong(&shared))
 }
 

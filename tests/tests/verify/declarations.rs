@@ -16,11 +16,11 @@ pub(super) fn tests(registry: &Arc<Vec<Suite>>) -> [Trial; 2] {
     let (one, other) = (Arc::clone(registry), Arc::clone(registry));
     [
         trial(
-            "documents::every seeded bug names the function that it changes",
+            "registry::every seeded bug names the function that it changes",
             move || bugs_name_their_functions(&one),
         ),
         trial(
-            "documents::every violated property gives evidence",
+            "registry::every violated property gives evidence",
             move || properties_give_evidence(&other),
         ),
     ]

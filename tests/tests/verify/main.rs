@@ -2,7 +2,7 @@
 //! `cargo test raft -- --ignored`.
 //!
 //! - stateright must exhaust each model with every property kept, in exactly the number of states
-//!   that `models/counts.json` gives.
+//!   that `models/counts.json` gives. With subsumption, the model itself prunes the states.
 //! - A seeded bug must violate its property in exactly the number of steps given there, and its
 //!   file in `traces/` must be such a trace.
 //! - The reductions that the models use must pass their soundness checks, and an audit in each
@@ -17,13 +17,12 @@
 //! - A model that is named after a fault must reach its effect: see [`fault_names`].
 //! - Each specification must be proved, and models must refine it: see [`proofs`].
 //! - Each specification must be unsafe with its protocol's classic mistake: see [`mistakes`].
-//! - The tables of the documents must be those of the registry.
-//! - What the book copies from the headers of source files must be up to date: see [`headers`].
+//! - Each claim in the book's table must rest on a proof or a property: see [`rows`].
 //!
 //! A run shows its [`progress`], and if it passes, it ends with a [`summary`] of what it has shown.
 //!
-//! With `BLESS=1` in the environment, the tests write their counts, traces and tables instead of
-//! comparing them. Read the difference before you commit it.
+//! With `BLESS=1` in the environment, the tests write their counts, traces and `refused_bugs.txt`
+//! instead of comparing them. Read the difference before you commit it, and run `cargo documents`.
 //!
 //! A plain `cargo test` runs the checks that [`selection`] chooses. The others are ignored tests,
 //! as are the soundness checks and the audits, and `cargo test -- --ignored` runs those. `BLESS=1`
@@ -34,38 +33,36 @@ mod chapter;
 mod counts;
 mod crashes;
 mod declarations;
+mod deep_runs;
 mod definitions;
 mod deployed;
 mod fault_names;
 mod from_boot;
 mod graft;
-mod headers;
 mod mistakes;
-mod overview;
 mod partitions;
 mod progress;
 mod proofs;
 mod rows;
 mod selection;
 mod summary;
-mod tables;
 mod twins;
 
 use std::collections::BTreeSet;
 use std::env;
 use std::fmt::Write as _;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::ExitCode;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use libtest_mimic::{Arguments, Failed, Trial};
 use quorate_checker::check::{Check, Counts, Depth, Engine, Settings, Suite};
 use quorate_checker::property::Kind;
 use quorate_checker::saved_trace;
-use quorate_checker::tooling::record;
 use quorate_checker::trace::{self, Source};
 use quorate_papers_models::counts::Table;
+use quorate_workspace_tests::registry::{suites, trace_of};
 use quorate_workspace_tests::repository::root;
 use similar::TextDiff;
 
@@ -84,7 +81,7 @@ fn main() -> ExitCode {
     }
     let registry = Arc::new(suites());
     let searched: Vec<_> = registry.iter().map(selection::searched).collect();
-    let mut tests = deployed::tests();
+    let mut tests = vec![deployed::test()];
     tests.extend(proofs::tests(&registry));
     tests.extend(mistakes::tests());
     for (at, searched) in searched.iter().enumerate() {
@@ -98,7 +95,7 @@ fn main() -> ExitCode {
     tests.extend(crashes::tests(&registry));
     tests.extend(definitions::tests(&registry));
     tests.extend(declarations::tests(&registry));
-    let mut first = documents(&registry);
+    let mut first = rules(&registry);
     first.push(chapter::test(&registry));
     let tests: Vec<Trial> = first.into_iter().chain(tests).collect();
     let (tests, left_out) = without_ignored(&arguments, tests);
@@ -126,18 +123,18 @@ fn long_if(is_long: bool, test: Trial) -> Trial {
     test.with_ignored_flag(is_long && !is_set("DEEP"))
 }
 
-/// Runs the checks, and then writes the other generated files from what those have written.
+/// Runs the checks, and then the [`rules`], which read what the checks have written.
 fn bless(arguments: &Arguments, checks: Vec<Trial>) -> ExitCode {
     let (checks, _) = without_ignored(arguments, checks);
     let checked = libtest_mimic::run(arguments, checks);
     let table = Table::read().expect("the checks have written a valid table");
     let repinned = Arc::new(suites().into_iter().map(|suite| table.pin(suite)).collect());
-    // Any count may appear in several tables, so all of them are written, whatever the filter.
+    // Any check may have changed a list, so all rules run, whatever the filter.
     let all = Arguments {
         filter: None,
         ..arguments.clone()
     };
-    let written = libtest_mimic::run(&all, documents(&repinned));
+    let written = libtest_mimic::run(&all, rules(&repinned));
     if checked.has_failed() {
         return ExitCode::FAILURE;
     }
@@ -146,13 +143,6 @@ fn bless(arguments: &Arguments, checks: Vec<Trial>) -> ExitCode {
 
 /// The name of the suite that has the refuted cells of the CAP matrix.
 const MATRIX: &str = "matrix";
-
-/// Every protocol and the CAP matrix, with their stored counts.
-fn suites() -> Vec<Suite> {
-    let mut suites = quorate_models::registry();
-    suites.push(quorate_models::cap_matrix());
-    suites
-}
 
 fn is_set(variable: &str) -> bool {
     env::var_os(variable).is_some()
@@ -280,110 +270,51 @@ fn kept_trace(protocol: &str, check: &Check, file: &Path, shortest: usize) -> Op
     (path.len() == shortest).then(|| trace::page(protocol, &model, property, &path, Source::Search))
 }
 
-fn trace_of(protocol: &Suite, bug: &str) -> PathBuf {
-    let folder = root().join("tests/traces").join(protocol.name);
-    folder.join(format!("{bug}.txt"))
-}
-
-/// The tests of what is written of the registry.
-fn documents(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
-    let mut tests = Vec::new();
-    let shared = Arc::clone(registry);
-    tests.push(trial(
-        "documents::every check has counts, and all counts have a check",
-        move || counts::match_the_checks(&shared),
-    ));
-    let shared = Arc::clone(registry);
-    tests.push(trial(
-        "documents::the list of larger models names only models",
-        move || selection::larger_models_exist(&shared),
-    ));
-    let shared = Arc::clone(registry);
-    tests.push(trial(
-        "documents::every trace has a seeded bug",
-        move || every_trace_has_a_bug(&shared),
-    ));
-    let shared = Arc::clone(registry);
-    tests.push(trial(
-        "documents::every model recovers, or says why not",
-        move || every_model_recovers(&shared),
-    ));
-    let shared = Arc::clone(registry);
-    tests.push(trial(
-        "documents::every model that is named after a fault requires its effect",
-        move || fault_names::require_effects(&shared),
-    ));
-    let shared = Arc::clone(registry);
-    tests.push(trial(
-        "documents::every first model begins at boot, with all timers",
-        move || from_boot::first_models_are_whole(&shared),
-    ));
-    let shared = Arc::clone(registry);
-    tests.push(trial(
-        "documents::every protocol tolerates permanent partitions, or says why not",
-        move || between(&root().join(PARTITIONS_PAGE), &partitions::table(&shared)?),
-    ));
-    let shared = Arc::clone(registry);
-    tests.push(trial(
-        "documents::the seeded bugs that refinement catches",
-        move || between(&root().join(EVIDENCE_PAGE), &proofs::evidence(&shared)?),
-    ));
-    let shared = Arc::clone(registry);
-    tests.push(trial("documents::README.md", move || {
-        between(&root().join("README.md"), &overview::protocols(&shared)?)
-    }));
-    tests.push(trial("documents::the specifications", || {
-        between(&root().join(PROOFS_PAGE), &overview::proved()?)
-    }));
-    tests.extend(pages_of_protocols(registry));
-    let shared = Arc::clone(registry);
-    tests.push(trial("documents::tests/deep/README.md", move || {
-        let folder = root().join("tests/deep");
-        let runs = record::read(&folder.join("runs.json"))?;
-        tables::require_commits(&runs)?;
-        tables::require_checks(&shared, &runs)?;
-        between(&folder.join("README.md"), &tables::deep(&shared, &runs))
-    }));
-    tests
-}
-
-/// The tests of the pages that describe the checks of each protocol.
-fn pages_of_protocols(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
-    let shared = Arc::clone(registry);
-    let mut tests = vec![trial(format!("documents::{COUNTS_PAGE}"), move || {
-        let table = tables::summary(&shared);
-        between(&root().join(COUNTS_PAGE), &table)
-    })];
-    tests.push(trial(
-        "documents::the headers that the book copies",
-        pages_have_current_headers,
-    ));
-    for protocol in registry.iter() {
-        if overview::quotes_properties(protocol.name) {
-            let name = protocol.name;
-            let page = root().join(format!("src/book/protocols/{name}.md"));
-            tests.push(trial(
-                format!("documents::the properties of {name}"),
-                move || after_line(&page, BEGIN_PROPERTIES, &overview::quoted_properties(name)),
-            ));
-        }
-    }
-    tests
-}
-
-/// Compares the text that the pages of protocols copy from source files with those files' headers.
-fn pages_have_current_headers() -> Result<(), Failed> {
-    let _guard = PAGE_LOCK.lock()?;
-    for file in fs::read_dir(root().join(PROTOCOLS_FOLDER))? {
-        let file = file?;
-        let path = file.path();
-        if path.extension().is_some_and(|kind| kind == "md") {
-            let page = format!("{PROTOCOLS_FOLDER}/{}", file.file_name().to_string_lossy());
-            let text = fs::read_to_string(&path)?;
-            compare(&path, &headers::regenerate(&root(), &page, &text)?)?;
-        }
-    }
-    Ok(())
+/// The tests of the registry as a whole.
+fn rules(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
+    let test = |name: &str, rule: fn(&[Suite]) -> Result<(), Failed>| {
+        let shared = Arc::clone(registry);
+        trial(format!("registry::{name}"), move || rule(&shared))
+    };
+    vec![
+        test(
+            "every check has counts, and all counts have a check",
+            counts::match_the_checks,
+        ),
+        test(
+            "the list of larger models names only models",
+            selection::larger_models_exist,
+        ),
+        test("every trace has a seeded bug", every_trace_has_a_bug),
+        test(
+            "every model recovers, or says why not",
+            every_model_recovers,
+        ),
+        test(
+            "every model that is named after a fault requires its effect",
+            fault_names::require_effects,
+        ),
+        test(
+            "every first model begins at boot, with all timers",
+            from_boot::first_models_are_whole,
+        ),
+        test(
+            "every protocol tolerates permanent partitions, or says why not",
+            partitions::are_tolerated,
+        ),
+        test(
+            "refinement alone refuses the listed bugs",
+            proofs::refused_bugs_are_listed,
+        ),
+        test(
+            "every claim rests on a proof or a property",
+            rows::have_evidence,
+        ),
+        test(
+            "every recorded run names a commit and a check",
+            deep_runs::can_be_repeated,
+        ),
+    ]
 }
 
 fn every_trace_has_a_bug(registry: &[Suite]) -> Result<(), Failed> {
@@ -406,6 +337,9 @@ fn every_trace_has_a_bug(registry: &[Suite]) -> Result<(), Failed> {
     }
     Ok(())
 }
+
+/// The page with the table of the models that lack a check of liveness.
+const LIVENESS_PAGE: &str = "src/book/concepts/liveness.md";
 
 /// Compares the checks of liveness that models lack with the table of exceptions, in both
 /// directions.
@@ -467,33 +401,4 @@ fn every_model_recovers(registry: &[Suite]) -> Result<(), Failed> {
     } else {
         Err(wrong.into())
     }
-}
-
-const COUNTS_PAGE: &str = "src/book/protocols/counts.md";
-const PARTITIONS_PAGE: &str = "src/book/concepts/partitions.md";
-const EVIDENCE_PAGE: &str = "src/book/proofs/seeded-bugs.md";
-const LIVENESS_PAGE: &str = "src/book/concepts/liveness.md";
-const PROOFS_PAGE: &str = "src/book/proofs/specifications.md";
-const PROTOCOLS_FOLDER: &str = "src/book/protocols";
-
-const BEGIN: &str = "<!-- the registry: BLESS=1 cargo test documents -->\n";
-const BEGIN_PROPERTIES: &str = "<!-- the properties: BLESS=1 cargo test documents -->\n";
-const END: &str = "<!-- end -->";
-
-/// Held while a page is read and written, since two tests may write different parts of one page.
-static PAGE_LOCK: Mutex<()> = Mutex::new(());
-
-/// Compares what stands in a file between the lines [`BEGIN`] and [`END`].
-fn between(path: &Path, expected: &str) -> Result<(), Failed> {
-    after_line(path, BEGIN, expected)
-}
-
-/// Compares what stands in a file between the line `begin` and the next [`END`].
-fn after_line(path: &Path, begin: &str, expected: &str) -> Result<(), Failed> {
-    let _guard = PAGE_LOCK.lock()?;
-    let text = fs::read_to_string(path)?;
-    let missing = || format!("{} lacks the line {begin}", path.display());
-    let (before, rest) = text.split_once(begin).ok_or_else(missing)?;
-    let (_, after) = rest.split_once(END).ok_or_else(missing)?;
-    compare(path, &format!("{before}{begin}{expected}{END}{after}"))
 }

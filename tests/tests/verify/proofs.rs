@@ -3,28 +3,25 @@
 //!
 //! `.ci/run proofs` also removes each guard, and has z3 confirm each obligation.
 
-use std::collections::BTreeMap;
-use std::fmt::Write as _;
-use std::fs;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use libtest_mimic::{Failed, Trial};
 use quorate_checker::calls::LINEARIZABLE;
 use quorate_checker::check::{Check, Depth, Expected, Suite};
 use quorate_checker::engine::{Choice, Options, Reason, ignore_progress, search};
-use quorate_checker::property::Kind;
 use quorate_checker::refinement::REFINES;
-use quorate_checker::state::FailureKind;
-use quorate_checker::{saved_trace, simulation};
+use quorate_checker::simulation;
 use quorate_machine::{NodeId, NodeSet};
 use quorate_models::consensus::raft::abstraction::{CHANGING_VOTERS, RaftAbstraction, Voters};
 use quorate_models::{simulations, specifications};
 use quorate_protocols::consensus::raft::Raft;
 use quorate_prover::cli::BuiltIn;
 use quorate_prover::{Verdict, pair};
+use quorate_workspace_tests::registry::{is_refused, specified};
 
 use super::progress::trial;
-use super::trace_of;
+use super::{compare, root};
 
 /// The most states of one model in which an action is looked for.
 const STATES_MAX: usize = 100_000;
@@ -98,18 +95,6 @@ pub(super) fn tests(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
         quorums_of_raft_meet,
     ));
     tests
-}
-
-/// The protocols that have a specification.
-fn specified(registry: &[Suite]) -> impl Iterator<Item = &Suite> {
-    let all = specifications();
-    let is_specified = move |name| {
-        all.iter()
-            .any(|built_in| built_in.protocols.contains(&name))
-    };
-    registry
-        .iter()
-        .filter(move |suite| is_specified(suite.name))
 }
 
 fn every_model_refines(registry: &[Suite]) -> Result<(), Failed> {
@@ -203,24 +188,6 @@ fn quorums_of_raft_meet() -> Result<(), Failed> {
     Ok(CHANGING_VOTERS.check_axioms(&abstraction, nodes, &samples)?)
 }
 
-/// The number of the first step of a seeded bug's stored trace that does not refine, if one does
-/// not, and the number of all steps.
-fn first_refused(check: &Check, trace: &str) -> Option<(usize, usize)> {
-    let Expected::Violates { property, .. } = check.expected else {
-        return None;
-    };
-    let model = check.model_with_only(REFINES.name)?;
-    let path = saved_trace::follow(&check.model(), property, trace)?;
-    let mut state = model.initial();
-    let mut steps = 0;
-    while state.environment.failure.is_none() {
-        state = model.apply(&state, path.get(steps)?).unwrap_or(state);
-        steps += 1;
-    }
-    let kind = &state.environment.failure?.kind;
-    matches!(kind, FailureKind::Refinement(_)).then_some((steps, path.len()))
-}
-
 /// Refinement passes exactly the bugs that are [`OUTSIDE_THE_THEOREM`].
 fn bugs_of_linearizability_are_refused(registry: &[Suite]) -> Result<(), Failed> {
     let mut wrong = Vec::new();
@@ -236,14 +203,13 @@ fn bugs_of_linearizability_are_refused(registry: &[Suite]) -> Result<(), Failed>
                 continue;
             }
             let name = format!("{}/{}", protocol.name, bug.name());
-            let trace = fs::read_to_string(trace_of(protocol, &bug.name()))?;
             let outside = OUTSIDE_THE_THEOREM.iter().find(|row| row.0 == name);
-            match (first_refused(bug, &trace), outside) {
-                (None, None) => wrong.push(format!("refinement passes {name}")),
-                (Some(_), Some((_, reason))) => {
+            match (is_refused(protocol, bug)?, outside) {
+                (false, None) => wrong.push(format!("refinement passes {name}")),
+                (true, Some((_, reason))) => {
                     wrong.push(format!("{name} is refused, but listed as {reason}"));
                 }
-                (None, Some(_)) | (Some(_), None) => {}
+                (false, Some(_)) | (true, None) => {}
             }
         }
     }
@@ -253,133 +219,17 @@ fn bugs_of_linearizability_are_refused(registry: &[Suite]) -> Result<(), Failed>
     Err(wrong.join("\n").into())
 }
 
-/// The verdict of refinement alone on the stored trace of one seeded bug.
-struct Outcome {
-    bug: String,
-    /// The property that the bug violates.
-    property: &'static str,
-    is_of_safety: bool,
-    /// True if the bug's model breaks an assumption of the specification on purpose.
-    is_outside: bool,
-    /// The first step that is refused, and the number of all steps.
-    refused: Option<(usize, usize)>,
-}
-
-fn outcomes(protocol: &Suite) -> Result<Vec<Outcome>, Failed> {
-    let mut outcomes = Vec::new();
-    for bug in &protocol.bugs {
-        let model = bug.model();
-        let trace = fs::read_to_string(trace_of(protocol, model.name())).unwrap_or_default();
-        // The model of a seeded bug has only the property that the bug violates.
-        let property = model.properties().first().ok_or("a property")?;
-        outcomes.push(Outcome {
-            bug: bug.name(),
-            property: property.name,
-            is_of_safety: property.kind == Kind::Always,
-            is_outside: model.broken_assumption().is_some(),
-            refused: first_refused(bug, &trace),
-        });
-    }
-    Ok(outcomes)
-}
-
-/// A table with a row for each protocol that has a specification, and then a section for each. A
-/// change of an abstraction that lets a bug through changes this text.
-pub(super) fn evidence(registry: &[Suite]) -> Result<String, Failed> {
-    let mut table = String::from(
-        "\n| protocol | seeded bugs of safety | caught by refinement alone | outside the \
-         specification | the others violate |\n|---|--:|--:|--:|---|\n",
-    );
-    let mut sections = String::new();
+/// Compares the seeded bugs whose traces refinement alone refuses with their stored list. So a
+/// change of an abstraction or a specification cannot let one of them through unnoticed.
+pub(super) fn refused_bugs_are_listed(registry: &[Suite]) -> Result<(), Failed> {
+    let mut names = BTreeSet::new();
     for protocol in specified(registry) {
-        let outcomes = outcomes(protocol)?;
-        table += &row(protocol.name, &outcomes);
-        sections += &section(protocol, &outcomes)?;
-    }
-    Ok(table + &sections + "\n")
-}
-
-/// Divides the seeded bugs of safety into those that are caught, those that are outside the
-/// specification, and the others.
-fn row(protocol: &str, outcomes: &[Outcome]) -> String {
-    let of_safety = || outcomes.iter().filter(|outcome| outcome.is_of_safety);
-    let missed = || of_safety().filter(|outcome| outcome.refused.is_none());
-    let all = of_safety().count();
-    let caught = all - missed().count();
-    let outside = missed().filter(|outcome| outcome.is_outside).count();
-    let mut others: BTreeMap<&str, usize> = BTreeMap::new();
-    for outcome in missed().filter(|outcome| !outcome.is_outside) {
-        *others.entry(outcome.property).or_default() += 1;
-    }
-    let others = others
-        .iter()
-        .map(|(property, bugs)| format!("*{property}* ({bugs})"))
-        .collect::<Vec<_>>()
-        .join(", ");
-    format!("| [`{protocol}`](#{protocol}) | {all} | {caught} | {outside} | {others} |\n")
-}
-
-/// The models of a protocol that are outside its specification, and the outcome of each seeded bug.
-fn section(protocol: &Suite, outcomes: &[Outcome]) -> Result<String, Failed> {
-    let models: Vec<_> = protocol.models.iter().map(Check::model).collect();
-    let refining = models
-        .iter()
-        .filter(|model| model.refined_specification().is_some());
-    let mut text = format!(
-        "\n## `{}`\n\n{} of {} models have the property.\n",
-        protocol.name,
-        refining.count(),
-        models.len()
-    );
-    let outside = models
-        .iter()
-        .filter_map(|model| Some((model.broken_assumption()?, model.name())));
-    for (reason, names) in grouped(outside) {
-        writeln!(text, "In {names}, {reason}.")?;
-    }
-    let (caught, missed): (Vec<_>, Vec<_>) = outcomes
-        .iter()
-        .partition(|outcome| outcome.refused.is_some());
-    writeln!(
-        text,
-        "\nRefinement refuses {} of the {} stored traces.\n",
-        caught.len(),
-        outcomes.len()
-    )?;
-    text += "| the property that the bug violates | refused (step/steps) | not refused |\n";
-    text += "|---|---|---|\n";
-    let mut properties = Vec::new();
-    for Outcome { property, .. } in caught.iter().chain(&missed) {
-        if !properties.contains(property) {
-            properties.push(*property);
-            let refused = cell(&caught, property);
-            let others = cell(&missed, property);
-            writeln!(text, "| {property} | {refused} | {others} |")?;
+        for bug in &protocol.bugs {
+            if is_refused(protocol, bug)? {
+                names.insert(format!("{}/{}\n", protocol.name, bug.name()));
+            }
         }
     }
-    Ok(text)
-}
-
-/// Lists those of the bugs that violate `property`.
-fn cell(outcomes: &[&Outcome], property: &str) -> String {
-    let own = outcomes
-        .iter()
-        .filter(|outcome| outcome.property == property);
-    let entries = own.map(|outcome| match outcome.refused {
-        Some((step, all)) => format!("`{}` ({step}/{all})", outcome.bug),
-        None => format!("`{}`", outcome.bug),
-    });
-    entries.collect::<Vec<_>>().join(", ")
-}
-
-/// Joins the names that have the same key, in the order in which the keys first occur.
-fn grouped<'a>(pairs: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<(&'a str, String)> {
-    let mut groups: Vec<(&str, String)> = Vec::new();
-    for (key, name) in pairs {
-        match groups.iter_mut().find(|group| group.0 == key) {
-            Some((_, names)) => *names += &format!(", `{name}`"),
-            None => groups.push((key, format!("`{name}`"))),
-        }
-    }
-    groups
+    let list: String = names.into_iter().collect();
+    compare(&root().join("tests/tests/verify/refused_bugs.txt"), &list)
 }

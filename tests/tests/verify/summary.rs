@@ -146,14 +146,14 @@ pub(super) fn of_subject(
 ) -> Vec<String> {
     let Some(protocol) = registry.iter().find(|suite| suite.name == subject) else {
         let words = match subject {
-            "documents" => "the tables of the README and the book, against the models",
+            "registry" => "the rules for all models, and the evidence for each claim of the book",
             "proofs" => "each specification is proved for any size, and fails with a mistake",
             _ => "further tests",
         };
         return vec![words.to_owned()];
     };
     let tally = Tally::of(slice::from_ref(protocol), tests);
-    // The README counts all of a protocol's models, and some of them are long tests.
+    // The table of claims counts all of a protocol's models, and some of them are long tests.
     let all = protocol
         .models
         .iter()

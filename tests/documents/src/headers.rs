@@ -2,10 +2,10 @@
 //! without mdBook and still cannot disagree with the code's own documentation.
 //!
 //! A page in `src/book/protocols` asks for a copy with two lines, which enclose a *region*.
-//! `BLESS=1 cargo test documents` writes the text between them:
+//! `cargo documents` writes the text between them:
 //!
 //! ```text
-//! <!-- the header of src/papers/src/raft.rs (Opening, Source): BLESS=1 cargo test documents -->
+//! <!-- the header of src/papers/src/raft.rs (Opening, Source): cargo documents -->
 //! <!-- end -->
 //! ```
 //!
@@ -19,10 +19,11 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
+use super::END;
+
 /// The start of the first line of a region.
 const BEGIN: &str = "<!-- the header of ";
-const BEGIN_SUFFIX: &str = "): BLESS=1 cargo test documents -->";
-const END: &str = "<!-- end -->";
+const BEGIN_SUFFIX: &str = "): cargo documents -->";
 const OPENING: &str = "Opening";
 
 /// Returns `text` with each of its regions written anew. `page` is its file's path from `root`.

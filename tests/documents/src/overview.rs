@@ -1,17 +1,15 @@
-//! The README's table of protocols, the book's table of specifications, and the properties on a
-//! protocol's page in the book.
+//! The book's tables of claims and of specifications, and the properties on a protocol's page.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
 
-use quorate_checker::check::{Check, Depth, Suite};
-use quorate_checker::tooling::DynModel;
+use quorate_checker::check::Suite;
 use quorate_models::specifications;
 use quorate_prover::Specification;
 use quorate_prover::cli::BuiltIn;
-
-use super::root;
-use super::rows::{ROWS, Row};
+use quorate_workspace_tests::registry::default_models;
+use quorate_workspace_tests::registry::rows::{ROWS, Row};
+use quorate_workspace_tests::repository::root;
 
 /// The specifications that the book shows on the page of another.
 const SHARED_PAGES: [(&str, &str); 7] = [
@@ -42,18 +40,13 @@ const PARTS: [(&str, &str); 2] = [
     ("split_brain", "with fixed members"),
 ];
 
-/// The protocols without a specification. Either their properties are about time and liveness, and
-/// a specification knows only safety, or they only combine protocols that have one.
-const UNPROVED: [&str; 4] = ["failure_detector", "backoff", "singleton", "membership"];
-
 fn look_up(table: &[(&str, &'static str)], name: &str) -> Option<&'static str> {
     table.iter().find(|row| row.0 == name).map(|row| row.1)
 }
 
 /// The page of the book's folder `proofs` that shows a specification, if one does. Otherwise the
 /// pages of its protocols quote its properties.
-fn own_page(specification: &Specification) -> Option<String> {
-    let name = specification.name();
+fn own_page(name: &str) -> Option<String> {
     let shared = look_up(&SHARED_PAGES, name).map(str::to_owned);
     let page = format!("{name}.md");
     let exists = root().join("src/book/proofs").join(&page).exists();
@@ -66,9 +59,9 @@ struct Folders {
     protocols: &'static str,
 }
 
-const FROM_README: Folders = Folders {
-    proofs: "src/book/proofs/",
-    protocols: "src/book/protocols/",
+const FROM_PROTOCOLS: Folders = Folders {
+    proofs: "../proofs/",
+    protocols: "",
 };
 
 const FROM_PROOFS: Folders = Folders {
@@ -77,7 +70,7 @@ const FROM_PROOFS: Folders = Folders {
 };
 
 /// The address of a specification's page, or else of its properties on the page of `protocol`.
-fn address(specification: &Specification, protocol: &str, folders: &Folders) -> String {
+fn address(specification: &str, protocol: &str, folders: &Folders) -> String {
     match own_page(specification) {
         Some(page) => format!("{}{page}", folders.proofs),
         None => format!("{}{protocol}.md#proved-properties", folders.protocols),
@@ -96,7 +89,7 @@ pub(super) fn quotes_properties(protocol: &str) -> bool {
     let refined = refined_by(protocol);
     refined
         .iter()
-        .any(|built_in| own_page(built_in.specification).is_none())
+        .any(|built_in| own_page(built_in.specification.name()).is_none())
 }
 
 /// The properties of those specifications of a protocol that have no page of their own. Each
@@ -105,7 +98,7 @@ pub(super) fn quoted_properties(protocol: &str) -> String {
     let mut text = String::new();
     for built_in in refined_by(protocol) {
         let specification = built_in.specification;
-        if own_page(specification).is_some() {
+        if own_page(specification.name()).is_some() {
             continue;
         }
         let name = format!("{}.spec", specification.name());
@@ -164,7 +157,7 @@ pub(super) fn proved() -> Result<String, String> {
             text,
             "| [`{}`]({}) | {} | {} |",
             built_in.specification.name(),
-            address(built_in.specification, first, &FROM_PROOFS),
+            address(built_in.specification.name(), first, &FROM_PROOFS),
             properties(built_in.specification)?,
             code.join(", ")
         );
@@ -172,21 +165,17 @@ pub(super) fn proved() -> Result<String, String> {
     Ok(text)
 }
 
-/// The README's cell with the theorems of a row, each as a link to its specification.
-fn theorems(row: &Row) -> Result<String, String> {
-    let protocol = row.protocol;
+/// The cell with the theorems of a row, each as a link to its specification.
+fn theorems(row: &Row) -> String {
     if row.proved.is_empty() {
-        return UNPROVED
-            .contains(&protocol)
-            .then(|| "(no proof)".to_owned())
-            .ok_or(format!("the README's row of {protocol} needs a theorem"));
+        return "(no proof)".to_owned();
     }
     let mut links = Vec::new();
     for theorem in row.proved {
-        let address = address(theorem.specification()?, protocol, &FROM_README);
+        let address = address(theorem.specification, row.protocol, &FROM_PROTOCOLS);
         links.push(format!("[{}]({address})", theorem.words));
     }
-    Ok(links.join("; "))
+    links.join("; ")
 }
 
 /// The file that implements a protocol, relative to the root of the repository.
@@ -205,26 +194,9 @@ fn source(protocol: &str) -> Option<PathBuf> {
         .find(|path| root().join(path).exists())
 }
 
-fn default_models(protocol: &Suite) -> Vec<DynModel> {
-    protocol
-        .models
-        .iter()
-        .filter(|check| check.depth == Depth::Default)
-        .map(Check::model)
-        .collect()
-}
-
-/// The README's table: for each protocol its links, what is proved, what is only checked, and its
-/// models.
-pub(super) fn protocols(registry: &[Suite]) -> Result<String, String> {
-    for protocol in registry.iter().filter(|suite| !suite.models.is_empty()) {
-        if !ROWS.iter().any(|row| row.protocol == protocol.name) {
-            return Err(format!(
-                "add {} to tests/tests/verify/rows.rs",
-                protocol.name
-            ));
-        }
-    }
+/// The table of claims: for each protocol its links, what is proved, what is only checked, and the
+/// number of its models.
+pub(super) fn claims(registry: &[Suite]) -> Result<String, String> {
     let mut text = String::from(
         "| protocol | proved for any size | only checked | models |\n|---|---|---|--:|\n",
     );
@@ -234,17 +206,15 @@ pub(super) fn protocols(registry: &[Suite]) -> Result<String, String> {
             .iter()
             .find(|suite| suite.name == name)
             .ok_or(format!("{name} is no protocol"))?;
-        let models = default_models(protocol);
-        row.confirm(protocol, &models)?;
         let source = source(name).ok_or(format!("{name} has no source"))?;
         let _ = writeln!(
             text,
-            "| [{}](src/book/protocols/{name}.md) ([`{name}`]({})) | {} | {} | {} |",
+            "| [{}]({name}.md) ([`{name}`](../../../{})) | {} | {} | {} |",
             row.title,
             source.display(),
-            theorems(row)?,
+            theorems(row),
             row.checked.words,
-            models.len()
+            default_models(protocol).len()
         );
     }
     Ok(text)

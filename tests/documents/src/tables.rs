@@ -6,6 +6,8 @@ use quorate_checker::check::{Check, Depth, Expected, Size, Suite};
 use quorate_checker::engine::Subsumed;
 use quorate_checker::tooling::record::Run;
 use quorate_checker::tooling::{DynModel, size_in_words};
+use quorate_workspace_tests::registry::partitions::{Asked, asked_models, exception};
+use quorate_workspace_tests::registry::raft_features::{Situation, situations};
 
 /// The figures of the checks that `cargo test` and `cargo test -- --ignored` run. No deep check is
 /// among them.
@@ -66,6 +68,32 @@ pub(super) fn summary(registry: &[Suite]) -> String {
     text + &format!("| all | | {} |\n", all.cells())
 }
 
+/// The models of each protocol that are checked for liveness while a partition lasts.
+pub(super) fn partitions(registry: &[Suite]) -> String {
+    let mut text = String::from(
+        "| protocol | models, with the number of partitions under which each is checked | \
+         exception |\n|---|---|---|\n",
+    );
+    for protocol in registry {
+        let name = protocol.name;
+        let cell = |model: &Asked| format!("`{}` ({} of {})", model.name, model.listed, model.all);
+        let models: Vec<String> = asked_models(protocol).iter().map(cell).collect();
+        let reason = exception(name).unwrap_or_default();
+        let _ = writeln!(text, "| `{name}` | {} | {reason} |", models.join(", "));
+    }
+    text
+}
+
+/// The models in which each pair of features of full Raft is triggered.
+pub(super) fn raft_features() -> String {
+    let mut text = String::from("| reached | in the models `raft/deployed-*` |\n|---|---|\n");
+    for Situation { property, models } in situations() {
+        let names: Vec<String> = models.iter().map(|name| format!("`{name}`")).collect();
+        let _ = writeln!(text, "| {property} | {} |", names.join(", "));
+    }
+    text
+}
+
 fn size_of_run(run: &Run) -> Size {
     match run.cores {
         Some(cores) => Size::Subsumed(Subsumed {
@@ -89,36 +117,6 @@ fn is_run_of(run: &Run, protocol: &Suite, check: &Check) -> bool {
     has_result
         && (run.protocol.as_str(), &run.model) == (protocol.name, &check.name())
         && run.properties == check.model().properties().len()
-}
-
-/// Requires each run to name a plain commit hash, as `--record` writes it. Whether the commit
-/// exists is not tested, since a shallow clone or an archive lacks the history.
-pub(super) fn require_commits(runs: &[Run]) -> Result<(), String> {
-    let is_hash =
-        |text: &str| text.len() >= 7 && text.chars().all(|digit| digit.is_ascii_hexdigit());
-    match runs.iter().find(|run| !is_hash(&run.commit)) {
-        Some(run) => Err(format!(
-            "the run of {}/{} names {:?}, which nobody can check out: record it again",
-            run.protocol, run.model, run.commit
-        )),
-        None => Ok(()),
-    }
-}
-
-/// Requires each run to be of a check that exists, so that a rename does not silently drop it.
-pub(super) fn require_checks(registry: &[Suite], runs: &[Run]) -> Result<(), String> {
-    let has_check = |run: &Run| {
-        registry
-            .iter()
-            .any(|protocol| protocol.name == run.protocol && protocol.check(&run.model).is_some())
-    };
-    match runs.iter().find(|run| !has_check(run)) {
-        Some(run) => Err(format!(
-            "there is no check {}/{}: rename or remove its run",
-            run.protocol, run.model
-        )),
-        None => Ok(()),
-    }
 }
 
 /// The deep checks: those with a recorded run, with its figures, and the others, without any.
