@@ -69,6 +69,15 @@ fn every_protocol_page_says_what_it_guarantees() {
 }
 
 #[test]
+fn the_readme_links_to_every_protocol() {
+    let readme = fs::read_to_string(root().join("README.md")).expect("the README can be read");
+    for protocol in quorate_models::registry() {
+        let link = format!("(src/book/protocols/{}.md)", protocol.name);
+        assert!(readme.contains(&link), "README.md lacks {link}");
+    }
+}
+
+#[test]
 fn cited_models_and_bugs_exist() {
     let mut texts = all_sources();
     texts.extend(files("src/book", "md"));
