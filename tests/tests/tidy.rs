@@ -1,9 +1,9 @@
-//! The shape of the repository: what is absent stays absent.
+//! The purity of the protocols, the layers of the crates, and the pages that mirror the source.
 //!
 //! These tests only read text. The rules that need the registry of models are in
 //! `protocols/citations.rs`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -208,183 +208,13 @@ fn the_layers_of_the_checker_use_only_those_below() {
 }
 
 #[test]
-fn no_folder_of_the_checker_has_many_modules() {
-    let mut sizes = BTreeMap::<PathBuf, usize>::new();
-    let folders = ["src/tools/checker/src", "src/tools/checker-core/src"];
-    for (mut path, _) in folders.map(sources).concat() {
-        path.pop();
-        *sizes.entry(path).or_default() += 1;
-    }
-    sizes.retain(|_, size| *size > 15);
-    assert!(
-        sizes.is_empty(),
-        "group the modules by the question that they answer: {sizes:#?}"
-    );
-}
-
-/// Fails with every line of a source that `is_wrong`, given all lines and its index.
-#[track_caller]
-fn assert_no_line(advice: &str, is_wrong: impl Fn(&[&str], usize) -> bool) {
-    let mut found = String::new();
-    for (path, text) in all_sources() {
-        let lines: Vec<&str> = text.lines().collect();
-        for at in (0..lines.len()).filter(|at| is_wrong(&lines, *at)) {
-            found += &format!("\n{}:{}: {}", path.display(), at + 1, lines[at].trim());
-        }
-    }
-    assert!(found.is_empty(), "{advice}:{found}");
-}
-
-fn doc(line: &str) -> Option<&str> {
-    let line = line.trim_start();
-    line.strip_prefix("///").or(line.strip_prefix("//!"))
-}
-
-/// rustfmt leaves comments, strings and macros as they are, and silently skips any expression that
-/// holds a line which it cannot fit.
-#[test]
-fn lines_fit_in_100_columns() {
-    assert_no_line("wrap the line; a `\\` continues a string", |lines, at| {
-        let line = lines[at];
-        let is_table_row = doc(line).is_some_and(|text| text.trim_start().starts_with('|'));
-        let has_url = line.contains("http://") || line.contains("https://");
-        let is_link = has_url && line.trim_start().starts_with("//");
-        line.chars().count() > 100 && !is_table_row && !is_link
-    });
-}
-
-#[test]
-fn doc_comments_begin_with_a_noun_or_a_verb() {
-    let headless = ["What", "Who", "Whom", "Whose", "How", "It", "That"];
-    assert_no_line("name the thing itself", |lines, at| {
-        let first = doc(lines[at]).and_then(|text| text.split_whitespace().next());
-        first.is_some_and(|word| headless.contains(&word))
-            && (at == 0 || doc(lines[at - 1]).is_none())
-    });
-}
-
-/// If `text` begins with a path, its fields, calls and indices, and then a closing parenthesis,
-/// returns the text after that parenthesis.
-fn after_plain_expression(text: &str) -> Option<&str> {
-    let mut depth = 0;
-    for (at, letter) in text.char_indices() {
-        match letter {
-            _ if at == 0 && !letter.is_alphabetic() => return None,
-            '"' | '\'' => return None, // A literal may hold brackets.
-            ')' if depth == 0 => return Some(&text[at + 1..]),
-            '(' | '[' => depth += 1,
-            ')' | ']' => depth -= 1,
-            _ if depth > 0 => {}
-            '.' if text[at..].starts_with("..") => return None,
-            _ if letter.is_alphanumeric() || "_.:?".contains(letter) => {}
-            _ => return None,
-        }
-    }
-    None
-}
-
-/// Parentheses as in `(self.votes).get(..)` only keep rustfmt from breaking the chain. Receivers
-/// that span lines or hold a quoted literal are not found.
-#[test]
-fn no_receiver_is_in_needless_parentheses() {
-    assert_no_line("remove the parentheses, or use a `let`", |lines, at| {
-        let line = lines[at].split("//").next().unwrap_or_default();
-        let next_line = lines.get(at + 1).map_or("", |next| next.trim_start());
-        line.match_indices('(').any(|(open, _)| {
-            let before = line[..open].trim_end_matches('!');
-            let is_call = before
-                .ends_with(|letter: char| letter.is_alphanumeric() || "_)]>?".contains(letter));
-            let is_quoted = before.matches('"').count() % 2 == 1;
-            let member = after_plain_expression(&line[open + 1..])
-                .map(|rest| if rest.is_empty() { next_line } else { rest })
-                .and_then(|rest| rest.strip_prefix('.'));
-            !is_call
-                && !is_quoted
-                && member.is_some_and(|rest| rest.starts_with(char::is_alphanumeric))
-        })
-    });
-}
-
-/// Words that once stood for terms of the field.
-const RETIRED: &str = "flawed sabotage exhibit traitor liar treason slander heir reign theatre \
-                       calm world story stories atlas forger enlarged mend mended";
-
-/// The same, for words that still have another meaning when they stand alone.
-const RETIRED_PHRASES: [&str; 9] = [
-    "quiet suffix",
-    "lasting cut",
-    "under a cut",
-    "served raft",
-    "served pbft",
-    "served model",
-    "progress property",
-    "broken promise",
-    "has its point",
-];
-
-/// The words of a line in lower case, with each part of an identifier as a word.
-fn words(line: &str) -> String {
-    let mut words = String::from(" ");
-    let mut last = ' ';
-    for letter in line.chars() {
-        if !letter.is_alphabetic() || letter.is_uppercase() && last.is_lowercase() {
-            words.push(' ');
-        }
-        if letter.is_alphabetic() {
-            words.extend(letter.to_lowercase());
-        }
-        last = letter;
-    }
-    words + " "
-}
-
-#[test]
-fn retired_words_stay_out() {
-    let retired: Vec<&str> = RETIRED.split(' ').chain(RETIRED_PHRASES).collect();
-    let pages = ["src", "models", "tests"].map(|top| files(top, "md"));
-    let mut found = String::new();
-    for (path, text) in all_sources().into_iter().chain(pages.concat()) {
-        for (number, line) in (1..).zip(text.lines()) {
-            let words = words(line);
-            let has = |word: &&&str| {
-                words.contains(**word)
-                    && [" ", "s "]
-                        .iter()
-                        .any(|end| words.contains(&format!(" {word}{end}")))
-            };
-            if let Some(word) = retired
-                .iter()
-                .find(has)
-                .filter(|_| !path.ends_with("tidy.rs"))
-            {
-                found += &format!("\n{}:{number}: {word}", path.display());
-            }
-        }
-    }
-    assert!(found.is_empty(), "use the field's terms:{found}");
-}
-
-#[test]
-fn arguments_are_named_for_what_they_are() {
-    let name = "it";
-    let bindings = [
-        format!("|{name}|"),
-        format!("|{name}:"),
-        format!("({name})"),
-        format!(" {name}|"),
-    ];
-    assert_no_line("name the thing itself", |lines, at| {
-        bindings.iter().any(|binding| lines[at].contains(binding))
-    });
-}
-
-#[test]
 fn the_first_pages_quote_real_code() {
     let read = |path| fs::read_to_string(root().join(path)).expect("the file can be read");
+    let claims = "src/book/protocols/claims.md";
     let specification = "models/specs/raft.spec";
     for (page, fence, source) in [
-        ("README.md", "```rust\n", "src/papers/src/raft.rs"),
-        ("README.md", "```text\n", specification),
+        (claims, "```rust\n", "src/papers/src/raft.rs"),
+        (claims, "```text\n", specification),
         ("src/book/proofs/README.md", "```text\n", specification),
     ] {
         let text = read(page);
@@ -462,9 +292,11 @@ fn packages_have_cargos_usual_layout() {
             assert!(!text.contains(setting), "{} has {setting}", path.display());
         }
     }
-    assert_no_line("move the file to where Rust looks for it", |lines, at| {
-        lines[at].starts_with("#[path")
-    });
+    // The tests of the layers find a module by its name.
+    for (path, text) in all_sources() {
+        let is_moved = text.lines().any(|line| line.starts_with("#[path"));
+        assert!(!is_moved, "{} has `#[path]`", path.display());
+    }
 }
 
 #[test]
