@@ -38,7 +38,7 @@ def without_spaces(code):
 
 
 def header_as_shown(source):
-    """A file's `//!` header without the hidden lines of doctests, as `BLESS` copies it to pages."""
+    """A file's `//!` header without the hidden lines of doctests, as pages copy it."""
     lines = re.findall(r"^//! ?(.*)", read(source), re.M)
     return "\n".join(line for line in lines if not re.match(r"\s*#( |$)", line))
 
