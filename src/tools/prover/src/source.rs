@@ -113,7 +113,7 @@ impl Source {
 
     /// The text of a span, on one line and without comments.
     pub(crate) fn quote(&self, span: Span) -> String {
-        let lines = self.text(span.file)[span.range()].lines();
+        let lines = self.text(span.file)[span.range()].split(['\r', '\n']);
         let code = lines.filter_map(|line| line.split('#').next());
         let words: Vec<&str> = code.flat_map(str::split_whitespace).collect();
         words.join(" ")
@@ -131,12 +131,13 @@ impl Source {
 
     /// The line in which a span begins, counted from 1.
     pub(crate) fn line(&self, span: Span) -> usize {
-        self.text(span.file)[..span.start].matches('\n').count() + 1
+        let before = &self.text(span.file)[..span.start];
+        before.matches(['\r', '\n']).count() - before.matches("\r\n").count() + 1
     }
 
     /// The comment at the end of the line in which a span ends. Empty if there is none.
     pub(crate) fn comment(&self, span: Span) -> &str {
-        let rest = self.text(span.file)[span.end..].lines().next();
+        let rest = self.text(span.file)[span.end..].split(['\r', '\n']).next();
         let comment = rest.and_then(|rest| rest.split_once('#'));
         comment.map_or("", |(_, comment)| comment.trim())
     }

@@ -546,7 +546,10 @@ peg::parser! {
             (depth <= DEPTH_MAX).then(|| cursor.depth.set(depth)).ok_or(TOO_DEEP)
         }
 
-        rule _ = quiet!{([' ' | '\t' | '\r' | '\n'] / "#" [^'\n']*)*}
+        rule _ = quiet!{([' ' | '\t' | '\r' | '\n'] / comment())*}
+
+        // A comment ends wherever some editor would begin a new line, so that it hides no code.
+        rule comment() = "#" [^'\n'..='\r' | '\u{85}' | '\u{2028}' | '\u{2029}']*
     }
 }
 

@@ -54,6 +54,20 @@ fn an_enumeration_has_exactly_its_values_and_begins_with_the_first() {
 }
 
 #[test]
+fn no_line_end_lets_a_comment_hide_a_property() {
+    let text = |end| format!("{PHASES}\n# a remark{end}safety [never_holds] phase(N) != holding");
+    for end in ["\n", "\r\n", "\r"] {
+        for text in [text(end), text("\n").replace('\n', end)] {
+            assert!(failures(&text)[0].headline().contains("never_holds"));
+        }
+    }
+    for end in ["\u{b}", "\u{c}", "\u{85}", "\u{2028}", "\u{2029}"] {
+        let specification = Specification::from_text("small", &text(end), "");
+        assert!(specification.prove_briefly().is_err(), "{end:?}");
+    }
+}
+
+#[test]
 fn a_counterexample_names_the_values_of_an_enumeration() {
     let text = edited(PHASES, "require phase(n) = trying;", "");
     let run = failures(&text)[0].to_string();
