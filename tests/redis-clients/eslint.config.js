@@ -11,12 +11,12 @@ export default [
   js.configs.recommended,
   {
     // The scripts of a page are joined into one, so each uses names that another declares.
-    files: ["src/tools/**/*.js", "models/protocols/tests/command/**/*.js"],
+    files: ["src/tools/**/*.js", "models/command/tests/command/**/*.js"],
     languageOptions: { sourceType: "script" },
     rules: { "no-undef": "off", "no-unused-vars": ["error", { vars: "local" }] },
   },
   {
-    files: ["models/protocols/tests/command/**/*.js"],
+    files: ["models/command/tests/command/**/*.js"],
     processor: asFunctionBody,
   },
 ];

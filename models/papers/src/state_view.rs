@@ -1,4 +1,4 @@
-//! The parts that several state views share. They are not in `quorate-models`, which would make the
+//! The parts that several state views share. They are not in `models/protocols`, which would make the
 //! papers wait for the full protocols to compile.
 
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! `cargo test -p quorate-models --test oracles`: the engine against simpler searches, in the
+//! `cargo test -p quorate-protocols-models --test oracles`: the engine against simpler searches, in the
 //! models of the registry.
 //!
 //! - The search by subsumption must agree with the search of every state: see [`subsumption`].

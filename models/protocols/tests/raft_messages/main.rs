@@ -1,4 +1,4 @@
-//! `cargo test -p quorate-models --test raft_messages`: the converter of `conform raft`, which is
+//! `cargo test -p quorate-protocols-models --test raft_messages`: the converter of `conform raft`, which is
 //! trusted, against the messages of our own two Rafts.
 //!
 //! [`recorder`] writes a run of a model as one log for each node. The correct code must pass, also

@@ -1,5 +1,5 @@
 //! The division of a search among processes, on random models. Threads stand in for the processes
-//! and memory for the network; `models/protocols/tests/distributed_search` has real ones.
+//! and memory for the network; `models/command/tests/distributed_search` has real ones.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
