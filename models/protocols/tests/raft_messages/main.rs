@@ -1,23 +1,23 @@
-//! `cargo test -p quorate-protocols-models --test raft_messages`: the converter of `conform raft`, which is
-//! trusted, against the messages of our own two Rafts.
+//! `cargo test -p quorate-protocols-models --test raft_messages`: the converter of
+//! `conform raft`, which is trusted, against the messages of our own two Rafts.
 //!
-//! [`recorder`] writes a run of a model as one log for each node. The correct code must pass, also
-//! if lines are missing from its logs, and the [`seeded_bugs`] that show in messages must be
-//! refused.
+//! [`recorder`] writes a run of a model as one log for each node. The correct code must pass, and
+//! the [`seeded_bugs`] that show in messages must be refused. No [`damage`] to the logs may turn
+//! either verdict into the other.
 
+mod damage;
 mod full;
 mod paper;
 mod recorder;
 mod seeded_bugs;
 
-use std::ops::Range;
 use std::sync::LazyLock;
 
 use quorate_checker::check::Suite;
 use quorate_checker::tooling::Scaling;
 use quorate_conform::messages::{self, Summary};
 use quorate_conform::{Log, Verdict};
-use quorate_simulation::{Rng, SimulationModel};
+use quorate_simulation::SimulationModel;
 
 use full::Full;
 use paper::Paper;
@@ -26,10 +26,6 @@ use recorder::{Mapping, NodeLog, Recorder};
 /// A node of this model comes back with an empty disk under its old name. Its log cannot tell that
 /// from a disk that has lost acknowledged entries.
 const EXCLUDED_MODEL: &str = "replaced-disk";
-
-/// The fewest lines that are cut out of the middle of a log. A shorter gap may leave no sign in the
-/// other logs, and is noticed only by `seq`.
-const STRETCH_LINES_MIN: usize = 20;
 
 /// A random run of the correct code.
 struct CorrectRun {
@@ -74,10 +70,9 @@ fn random_runs(protocol: &Suite, mapping: &dyn Mapping, runs_per_model: usize) -
     runs
 }
 
-/// Judges the files of the nodes, each given as its lines.
-fn judge(files: &[Vec<String>]) -> Summary {
-    let texts: Vec<String> = files.iter().map(|lines| lines.join("\n")).collect();
-    let logs = texts
+/// Judges the files of the nodes.
+fn judge(files: &[String]) -> Summary {
+    let logs = files
         .iter()
         .enumerate()
         .map(|(node, text)| Log::new(format!("n{node}.log"), text.as_bytes()))
@@ -87,16 +82,7 @@ fn judge(files: &[Vec<String>]) -> Summary {
 
 /// Judges whole logs, with `seq` in every line. Then no lost message can excuse a node.
 fn judge_numbered(logs: &[NodeLog]) -> Summary {
-    let numbered = |log: &NodeLog| {
-        let mut lines = Vec::new();
-        for (seq, line) in log.lines.iter().enumerate() {
-            let mut line = line.clone();
-            line["seq"] = seq.into();
-            lines.push(line.to_string());
-        }
-        lines
-    };
-    judge(&logs.iter().map(numbered).collect::<Vec<_>>())
+    judge(&damage::texts(&damage::numbered(logs)))
 }
 
 fn assert_allowed(runs: &[CorrectRun]) {
@@ -139,49 +125,4 @@ fn the_runs_have_five_nodes_restarts_snapshots_and_joint_voters() {
     assert!(lines().any(|line| line["type"] == "Start" && line["lastLogIndex"] != 0));
     assert!(lines().any(|line| line["type"] == "InstallSnapshot"));
     assert!(lines().any(|line| line["oldVoters"].is_array()));
-}
-
-/// The lines that a file may lose: all of them, its head, its tail, or a stretch in the middle.
-fn losses(length: usize, rng: &mut Rng) -> Vec<Range<usize>> {
-    let cut = rng.any_index(length);
-    let mut losses = vec![0..length, 0..cut, cut..length];
-    if let Some(spare) = length.checked_sub(STRETCH_LINES_MIN) {
-        let first = rng.any_index(spare);
-        losses.push(first..first + STRETCH_LINES_MIN + rng.any_index(spare - first));
-    }
-    losses
-}
-
-#[test]
-fn lost_lines_cause_no_refusal() {
-    let mut false_alarms = Vec::new();
-    for (seed, run) in (0..).zip(PAPER_RUNS.iter().chain(&*FULL_RUNS)) {
-        let mut rng = Rng::of_run(seed);
-        let files: Vec<Vec<String>> = run
-            .logs
-            .iter()
-            .map(|log| log.lines.iter().map(ToString::to_string).collect())
-            .collect();
-        let node = rng.any_index(files.len());
-        for lost in losses(files[node].len(), &mut rng) {
-            // Without `seq`, only a message shows that lines are missing before others.
-            let lines = &run.logs[node].lines;
-            let is_local = |line: &serde_json::Value| {
-                matches!(line["type"].as_str(), Some("Start" | "Voters" | "Apply"))
-            };
-            if lost.end < lines.len() && lines[lost.clone()].iter().all(is_local) {
-                continue;
-            }
-            let mut damaged = files.clone();
-            damaged[node].drain(lost.clone());
-            let summary = judge(&damaged);
-            if summary.verdict() == Verdict::Violation {
-                false_alarms.push(format!(
-                    "{}, without the lines {lost:?} of n{node}:\n{summary}",
-                    run.name
-                ));
-            }
-        }
-    }
-    assert!(false_alarms.is_empty(), "{}", false_alarms.join("\n"));
 }

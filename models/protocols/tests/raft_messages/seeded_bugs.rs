@@ -9,6 +9,7 @@ use quorate_checker::saved_trace;
 use quorate_conform::messages::Rule;
 use quorate_models::ROOT;
 
+use crate::damage::assert_never_passed;
 use crate::full::Full;
 use crate::judge_numbered;
 use crate::paper::Paper;
@@ -120,6 +121,7 @@ fn refusal<'a>(trace: &Recorder<'a>) -> Option<(Expected, String)> {
         sequel(&mut run);
         let summary = judge_numbered(&run.logs);
         let rule = summary.broken_rules().next()?;
+        assert_never_passed(&run.logs, rule);
         Some((expected(rule), summary.to_string()))
     };
     judge_after(|_| {}, Refused)

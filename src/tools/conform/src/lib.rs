@@ -5,8 +5,11 @@
 //! - [`steps`] judges a log that has a node's state after each step, by any specification.
 
 mod formatting;
+mod json;
 mod lines;
 pub mod messages;
+mod pieces;
+mod spelling;
 pub mod steps;
 
 pub use lines::{Log, LogError};

@@ -2,8 +2,6 @@
 
 use std::io::{BufRead, Read};
 
-use serde::de::IgnoredAny;
-
 /// The longest line, in bytes. A file that is no log at all may never end a line.
 const LINE_BYTES_MAX: u64 = 64 << 20;
 
@@ -44,10 +42,15 @@ impl<'a> Log<'a> {
         self.number
     }
 
-    /// The current line, without a byte order mark and surrounding white space.
+    /// The current line, without a byte order mark, surrounding white space, and the zeros with
+    /// which a file may end after a loss of power.
     pub(crate) fn line(&self) -> &[u8] {
         let line = self.line.strip_prefix("\u{feff}".as_bytes());
-        line.unwrap_or(&self.line).trim_ascii()
+        let mut line = line.unwrap_or(&self.line);
+        while let [rest @ .., 0] = line {
+            line = rest;
+        }
+        line.trim_ascii()
     }
 
     /// Goes to the next line that is not blank. Returns false at the end of the file.
@@ -84,21 +87,13 @@ impl<'a> Log<'a> {
         Ok(self.is_put_back.then(|| self.line()))
     }
 
-    /// True if the file ends within the JSON of the current line, as after `kill -9`.
-    pub(crate) fn is_torn(&self) -> bool {
-        self.line.last().is_some_and(|last| *last != b'\n')
-            && serde_json::from_slice::<IgnoredAny>(self.line()).is_err_and(|error| error.is_eof())
+    /// False if the file ends within the current line, as after `kill -9`.
+    pub(crate) fn is_terminated(&self) -> bool {
+        self.line.ends_with(b"\n")
     }
 
     /// An error about the current line.
     pub(crate) fn mistake(&self, words: &str) -> LogError {
         LogError(format!("{}:{}: {words}.", self.name, self.number))
     }
-}
-
-/// The message of an error in a single line of JSON, without serde's "at line 1".
-pub(crate) fn without_position(error: &serde_json::Error) -> String {
-    let words = error.to_string();
-    let shorter = words.rsplit_once(" at line ").map(|(words, _)| words);
-    shorter.unwrap_or(&words).to_owned()
 }

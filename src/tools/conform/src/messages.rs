@@ -5,12 +5,16 @@
 //! refuses it. The converter is trusted to pass every claim on, and to tell what a node had
 //! received when it made the claim.
 //!
-//! 1. `reader.rs` reads the lines (`format.rs`) into a run (`run.rs`).
-//! 2. `traffic.rs` matches the two ends of each message, to find gaps in the logs.
+//! 1. `reader.rs` reads the lines (`format.rs`, `damage.rs`) into a run (`run.rs`), unless they
+//!    hold several (`reruns.rs`).
+//! 2. `traffic.rs` matches the two ends of each message, to find gaps in the logs. `beginnings.rs`
+//!    finds those at their heads.
 //! 3. `leaders.rs` works out who has led each term, and with which log.
-//! 4. `claims.rs` notes what each line claims, and what its node knew by then.
+//! 4. `claims.rs` notes what each line claims, and what its node knew by then (`rejections.rs`,
+//!    `state_machine.rs`).
 //! 5. `replay.rs` takes the specification's actions (`steps.rs`, `logs.rs`) for those claims.
 //! 6. A false guard becomes a `breach.rs`, which `wording.rs` and `summary.rs` put into words.
+//!    `omissions.rs` lists what a pass does not cover.
 //!
 //! ```
 //! use quorate_conform::{Log, Verdict, messages};
@@ -25,14 +29,20 @@
 //! # Ok::<(), quorate_conform::LogError>(())
 //! ```
 
+mod beginnings;
 mod breach;
 mod claims;
+mod damage;
 mod format;
 mod leaders;
 mod logs;
+mod omissions;
 mod reader;
+mod rejections;
 mod replay;
+mod reruns;
 mod run;
+mod state_machine;
 mod steps;
 mod summary;
 mod traffic;
@@ -42,9 +52,10 @@ pub use breach::Rule;
 use claims::Claims;
 use leaders::Leaders;
 use reader::Reader;
-use run::Run;
+use replay::{Doubt, Findings};
+use run::{Place, Run};
 pub use summary::Summary;
-use traffic::Traffic;
+use traffic::{Excuse, Traffic};
 use wording::Wording;
 
 use crate::lines::{Log, LogError};
@@ -60,35 +71,55 @@ pub fn schema() -> String {
 /// # Errors
 ///
 /// If a log cannot be read, or has a line that is JSON but not of the right form. Lines that are no
-/// JSON are skipped, and the summary names them.
+/// JSON are named in the summary.
 pub fn judge(mut logs: Vec<Log<'_>>) -> Result<Summary, LogError> {
     let files: Vec<String> = logs.iter().map(|log| log.name().to_owned()).collect();
     let mut summary = Summary::default();
     let mut reader = Reader::default();
     for (file, log) in logs.iter_mut().enumerate() {
-        while let Some(run) = reader.read(file, log)? {
+        reader.read(file, log, |run| {
             if files.len() > 1 {
-                return Err(log.mistake(
-                    "`NewRun` needs the lines of all nodes in one file. Judge each run, or each \
-                     such file, by a command of its own",
-                ));
+                let words = "`NewRun` needs the lines of all nodes in one file. Judge each run, or \
+                             each such file, by a command of its own";
+                return Err(words.to_owned());
             }
-            judge_run(&run, &files, &mut summary);
-        }
+            judge_run(run, &files, &mut summary);
+            Ok(())
+        })?;
     }
-    judge_run(&reader.finish(), &files, &mut summary);
-    let damaged = reader.damaged.iter();
-    summary.note_damaged(damaged.map(|place| format!("{}:{}", files[place.file], place.line)));
+    judge_run(reader.finish(), &files, &mut summary);
+    summary.note_damage(&reader.damage, &files);
     Ok(summary)
 }
 
-fn judge_run(run: &Run, files: &[String], summary: &mut Summary) {
-    let Some((first, _)) = run.events().next() else {
+fn judge_run(mut run: Run, files: &[String], summary: &mut Summary) {
+    let Some(beginning) = run.events().next().map(|(first, _)| first.place) else {
         return;
     };
-    let mut traffic = Traffic::of(run);
-    let leaders = Leaders::of(run, &mut traffic, first.place);
-    let claims = Claims::of(run, &traffic, &leaders);
-    let findings = replay::replay(run, &traffic, &leaders, claims);
-    summary.add(Wording { run, files }, &traffic, &findings);
+    let traffic = Traffic::of(&run);
+    let mut findings = examine(&run, &traffic, beginning);
+    if let Some(start) = reruns::second_run(&run, findings.objection.is_some()) {
+        summary.add_several(Wording { run: &run, files }, start);
+        return;
+    }
+    // A refusal must hold whether or not the names that may be mistakes are voters.
+    if let Some(objection) = &findings.objection
+        && let Some((strays, name)) = run.strays()
+    {
+        let doubt = Doubt {
+            source: objection.source,
+            rule: objection.breach.rule(),
+            excuse: Excuse::Stray(name),
+        };
+        run.members = run.members.difference(strays);
+        findings = examine(&run, &traffic, beginning);
+        findings.doubts.insert(0, doubt);
+    }
+    summary.add(Wording { run: &run, files }, &traffic, &findings);
+}
+
+fn examine(run: &Run, traffic: &Traffic, beginning: Place) -> Findings {
+    let leaders = Leaders::of(run, traffic, beginning);
+    let claims = Claims::of(run, traffic, &leaders);
+    replay::replay(run, traffic, &leaders, claims)
 }

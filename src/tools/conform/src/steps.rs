@@ -18,6 +18,8 @@ use quorate_prover::conformance::Judge;
 
 use crate::Verdict;
 use crate::lines::{Log, LogError};
+use crate::pieces::Piece;
+use crate::spelling::field;
 pub use log_line::schema;
 use session::Session;
 
@@ -38,10 +40,19 @@ pub struct Options {
 ///
 /// If the first line cannot be read.
 pub fn is_log_of_steps(log: &mut Log<'_>) -> Result<bool, LogError> {
-    let first = log.peek()?.map(serde_json::from_slice::<serde_json::Value>);
-    let fields = first.and_then(Result::ok).unwrap_or_default();
-    let has = |field| fields.get(field).is_some();
-    Ok(!has("type") && ["nodes", "state", "hears", "says"].into_iter().any(has))
+    let Some(line) = log.peek()? else {
+        return Ok(false);
+    };
+    // Amid other text, these fields could also be a remark of the program's own logger.
+    let marks: &[&str] = if line.starts_with(b"{") {
+        &["nodes", "state", "hears", "says"]
+    } else {
+        &["nodes"]
+    };
+    Ok(log_line::FORMAT.pieces(line).iter().any(|piece| {
+        let has = |name| matches!(piece, Piece::Record(json) if field(json, name).is_some());
+        !has("type") && marks.iter().copied().any(has)
+    }))
 }
 
 /// Lists the state and the facts that a log must give for a specification.
@@ -69,10 +80,14 @@ pub fn judge(
     let mut session = Session::new(specification.name(), judge, options, print);
     let mut torn = None;
     while log.advance()? {
-        if log.is_torn() {
-            torn = Some(log.number());
-        } else {
-            session.read(log.number(), log.line()).map_err(LogError)?;
+        for piece in log_line::FORMAT.pieces(log.line()) {
+            if matches!(piece, Piece::Fragment(_)) && !log.is_terminated() && torn.is_none() {
+                torn = Some(log.number());
+            } else {
+                // Only the end of the file can excuse a fragment, and not a further record.
+                let piece = torn.map_or(piece, |_| Piece::Fragment(log.line()));
+                session.read(log.number(), piece).map_err(LogError)?;
+            }
         }
     }
     let verdict = session.finish().map_err(LogError)?;

@@ -176,6 +176,20 @@ pub(super) enum Breach {
 }
 
 impl Breach {
+    /// True if a line that the log has lost could explain this one. False for a contradiction.
+    pub(super) fn rests_on_absence(&self) -> bool {
+        !matches!(
+            self,
+            Self::SecondLeader { .. }
+                | Self::SecondVote { .. }
+                | Self::StartWithOlderTerm { .. }
+                | Self::StartWithoutVote { .. }
+                | Self::OtherEntry { .. }
+                | Self::SecondCommand { .. }
+                | Self::OtherCommand { .. }
+        )
+    }
+
     pub(super) fn rule(&self) -> Rule {
         match self {
             Self::SecondLeader { .. } => Rule::ElectionSafety,

@@ -9,7 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_machine::{NodeId, NodeSet};
 
 use super::leaders::Leaders;
+use super::rejections::{self, Confirming};
 use super::run::{Body, Command, Disk, Event, Message, Place, Run, Source, Term, Voters, slot};
+use super::state_machine::StateMachine;
 use super::traffic::{Excuse, Traffic};
 
 /// An index, and the line from which a node has it. Index 0 has no line.
@@ -45,6 +47,8 @@ pub(super) enum Claim {
         /// gap: it may have committed by a result that the log lacks, and not by its own copy.
         is_binding: bool,
     },
+    /// A rejection that confirms this index. It binds the node only if the leader has counted it.
+    Rejection(u64),
     /// `spoken` is the first line in which the node has relied on being in the claim's term.
     Start {
         disk: Disk,
@@ -101,6 +105,8 @@ pub(super) struct TermClaims {
     pub(super) of_nodes: Vec<(Source, Claim)>,
     pub(super) election: Option<Election>,
     pub(super) counts: Vec<(Source, Count)>,
+    /// The rejections that the leader has needed for those counts, by their senders and indexes.
+    pub(super) counted_rejections: BTreeSet<(NodeId, u64)>,
     /// The commit indexes of the term's messages.
     pub(super) commits: Vec<Commit>,
 }
@@ -115,8 +121,9 @@ pub(super) struct Claims {
 impl Claims {
     pub(super) fn of(run: &Run, traffic: &Traffic, leaders: &Leaders) -> Self {
         let mut claims = Self::default();
+        let confirming = rejections::confirming(run, traffic, leaders);
         for node in run.all() {
-            Observer::new(run, traffic, leaders, node, &mut claims).read_all();
+            Observer::new(run, traffic, leaders, &confirming, node, &mut claims).read_all();
         }
         claims
     }
@@ -135,6 +142,7 @@ struct InTerm {
     voters: Vec<Voters>,
     votes: BTreeMap<NodeId, Place>,
     results: BTreeMap<NodeId, Mark>,
+    rejections: BTreeMap<NodeId, Mark>,
     sent: u64,
     counted: u64,
     has_led: bool,
@@ -154,6 +162,7 @@ enum Solitude {
 struct Observer<'a> {
     traffic: &'a Traffic,
     leaders: &'a Leaders,
+    confirming: &'a Confirming,
     claims: &'a mut Claims,
     node: NodeId,
     events: &'a [(Place, Event)],
@@ -181,6 +190,7 @@ impl<'a> Observer<'a> {
         run: &'a Run,
         traffic: &'a Traffic,
         leaders: &'a Leaders,
+        confirming: &'a Confirming,
         node: NodeId,
         claims: &'a mut Claims,
     ) -> Self {
@@ -196,6 +206,7 @@ impl<'a> Observer<'a> {
         let mut observer = Self {
             traffic,
             leaders,
+            confirming,
             claims,
             node,
             events,
@@ -335,7 +346,11 @@ impl<'a> Observer<'a> {
                 }
             }
             Body::Snapshot(index) => self.state_machine.receive_snapshot(index),
-            Body::Request(_) | Body::Entries(_) | Body::Other => {}
+            Body::Rejection(index) if self.confirming.contains_key(message) => {
+                let rejections = &mut self.in_term(term).rejections;
+                rejections.entry(from).or_default().raise(index, place);
+            }
+            Body::Request(_) | Body::Entries { .. } | Body::Rejection(_) | Body::Other => {}
         }
     }
 
@@ -352,7 +367,7 @@ impl<'a> Observer<'a> {
                     self.vote(term, to, place);
                 }
             }
-            Body::Entries(index) | Body::Snapshot(index) => {
+            Body::Entries { last: index, .. } | Body::Snapshot(index) => {
                 self.activate(term);
                 let was_alone = self.solitude != Solitude::Over;
                 self.lead(term, was_alone.then_some(Excuse::Unseen));
@@ -365,9 +380,14 @@ impl<'a> Observer<'a> {
             }
             Body::Acknowledgement(index) if self.in_term(term).acknowledged < index => {
                 self.speak(term, place);
-                self.acknowledge(term, index, place);
+                if !self.answers_earlier_term(message, index) {
+                    self.acknowledge(term, index, place);
+                }
             }
-            Body::Acknowledgement(_) | Body::Other => {}
+            Body::Rejection(index) if self.confirming.get(message) == Some(&place) => {
+                self.claim(term, place, Claim::Rejection(index));
+            }
+            Body::Acknowledgement(_) | Body::Rejection(_) | Body::Other => {}
         }
         if self.in_term(term).told < message.commit {
             self.in_term(term).told = message.commit;
@@ -387,11 +407,25 @@ impl<'a> Observer<'a> {
             Claim::Acknowledgement { index, .. } if has_gap && source.node == voter.node => {
                 leader.is_some_and(|leader| leader.is_own(*index))
             }
-            Claim::Acknowledgement { .. } | Claim::Vote { .. } | Claim::Start { .. } => false,
+            Claim::Acknowledgement { .. }
+            | Claim::Rejection(_)
+            | Claim::Vote { .. }
+            | Claim::Start { .. } => false,
         };
         let claims = &mut self.of_term(term).of_nodes;
         let at = claims.iter().position(takes_entry).unwrap_or(claims.len());
         claims.insert(at, (voter, Claim::Vote { candidate, heard }));
+    }
+
+    /// True for a success that has waited for the disk while its node has entered a later term. It
+    /// confirms what the receiver has sent in an earlier one, which nobody can count in this one.
+    fn answers_earlier_term(&self, &Message { term, to, .. }: &Message, index: u64) -> bool {
+        let offered = self.terms.get(&self.heard).map(|earlier| earlier.offered);
+        self.heard < term
+            && self.leaders.is_led_by(self.heard, to)
+            && offered.is_some_and(|offered| index <= offered.index)
+            && (!self.leaders.is_led_by(term, to)
+                || index <= self.leaders.by_term[&term].base.index)
     }
 
     fn acknowledge(&mut self, term: Term, index: u64, place: Place) {
@@ -404,7 +438,8 @@ impl<'a> Observer<'a> {
                 let bodies = body(index)..=body(u64::MAX);
                 self.traffic.unreceived(self.node, term, bodies).next()
             };
-            let request = unreceived(Body::Entries).or(unreceived(Body::Snapshot));
+            let request = unreceived(|last| Body::Entries { last, previous: 0 })
+                .or(unreceived(Body::Snapshot));
             let commit = self.traffic.unreceived_commit(self.node, index..=index);
             let lost = request.map(|request| request.place).or(commit);
             let presumed = self.presumption(index);
@@ -522,8 +557,12 @@ impl<'a> Observer<'a> {
             if own <= in_term.counted {
                 return Ok(());
             }
-            let results = in_term.results.iter().filter(|(_, mark)| own <= mark.index);
-            let others: NodeSet = results.map(|(node, _)| *node).collect();
+            let reaching = |marks: &BTreeMap<NodeId, Mark>| -> NodeSet {
+                let marks = marks.iter().filter(|(_, mark)| own <= mark.index);
+                marks.map(|(node, _)| *node).collect()
+            };
+            let others = reaching(&in_term.results);
+            let rejecting = reaching(&in_term.rejections).difference(others);
             let count = |voters| Count {
                 term,
                 index: own,
@@ -531,10 +570,12 @@ impl<'a> Observer<'a> {
                 voters,
             };
             // The leader counts itself only if it must, since its own write may still be under way.
-            for holders in [others, others.union(self.node.into())] {
-                if let Some(voters) = self.committed_among(in_term, holders) {
+            // The same goes for rejections, whose indexes may be mere hints.
+            let itself = NodeSet::from(self.node);
+            for more in [NodeSet::EMPTY, itself, rejecting, rejecting.union(itself)] {
+                if let Some(voters) = self.committed_among(in_term, others.union(more)) {
                     let count = count(voters);
-                    self.record(count, holders.contains(self.node), place);
+                    self.record(count, more, place);
                     return Ok(());
                 }
             }
@@ -556,11 +597,21 @@ impl<'a> Observer<'a> {
         recent.find(|voters| voters.has_majority(holders) && !voters.has_majority(self.node.into()))
     }
 
-    fn record(&mut self, mut count: Count, counts_itself: bool, place: Place) {
+    /// `more` has the nodes that the count needs beside those with a successful result.
+    fn record(&mut self, mut count: Count, more: NodeSet, place: Place) {
         let Count { term, index, .. } = count;
         self.in_term(term).counted = index;
         self.known.raise(index, place);
-        if counts_itself {
+        for follower in more.difference(self.node.into()) {
+            let mark = self.terms[&term].rejections[&follower];
+            count.results.insert(follower, mark);
+            // Of a follower with a gap, no line may show which entry its index stands for.
+            if self.traffic.gap(follower).is_none() {
+                let counted = &mut self.of_term(term).counted_rejections;
+                counted.insert((follower, mark.index));
+            }
+        }
+        if more.contains(self.node) {
             let own = Mark {
                 index,
                 place: Some(place),
@@ -600,43 +651,5 @@ impl<'a> Observer<'a> {
         let commit = self.traffic.unreceived_commit(self.node, indexes);
         let place = result.map(|result| result.place);
         place.or(commit.filter(|_| !is_own)).map(Excuse::Unreceived)
-    }
-}
-
-/// The positions at which a node's state machine may stand.
-#[derive(Default)]
-struct StateMachine {
-    done: Mark,
-    /// The last indexes of the snapshots that it has received.
-    snapshots: BTreeSet<u64>,
-    /// The highest index that it has ever applied or received in a snapshot.
-    reached: u64,
-    /// True if it has applied nothing since its last start.
-    has_restarted: bool,
-    /// False if the log has no `Start` line, so that the node may have restarted at any time.
-    logs_starts: bool,
-}
-
-impl StateMachine {
-    fn receive_snapshot(&mut self, index: u64) {
-        self.snapshots.insert(index);
-        self.reached = self.reached.max(index);
-    }
-
-    /// Returns [`Apply::resumed`].
-    fn apply(&mut self, index: u64, place: Place) -> Option<u64> {
-        let may_have_restarted = std::mem::take(&mut self.has_restarted) || !self.logs_starts;
-        let positions = [
-            Some(self.done.index).filter(|done| *done < index),
-            self.snapshots.range(..index).next_back().copied(),
-            // It may have a snapshot of its own from any index that it has reached.
-            may_have_restarted.then_some(self.reached.min(index - 1)),
-        ];
-        self.done = Mark {
-            index,
-            place: Some(place),
-        };
-        self.reached = self.reached.max(index);
-        positions.into_iter().flatten().max()
     }
 }

@@ -4,8 +4,63 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value as Json;
 
+use crate::json::Json as Exact;
+use crate::pieces::Format;
+use crate::spelling::{explained, field, recognise, respell};
+
+pub(super) const FORMAT: Format = Format {
+    is_record: |json| {
+        field(json, "type").is_some_and(|kind| {
+            field(json, "node").is_some()
+                || matches!(kind, Exact::String(name) if recognise(name, &["NewRun"]).is_some())
+        })
+    },
+    fields: &[
+        "node",
+        "type",
+        "from",
+        "to",
+        "term",
+        "seq",
+        "command",
+        "index",
+        "entries",
+        "success",
+        "prevLogIndex",
+        "prevLogTerm",
+        "leaderCommit",
+        "matchIndex",
+        "lastLogIndex",
+        "lastLogTerm",
+        "voteGranted",
+        "lastIncludedIndex",
+        "lastIncludedTerm",
+        "commitIndex",
+        "currentTerm",
+        "votedFor",
+        "voters",
+        "oldVoters",
+        "note",
+    ],
+};
+
+const TYPES: &[&str] = &[
+    "AppendEntries",
+    "AppendEntriesResult",
+    "Apply",
+    "RequestVote",
+    "RequestVoteResult",
+    "InstallSnapshot",
+    "InstallSnapshotResult",
+    "Other",
+    "Start",
+    "Voters",
+    "NewRun",
+];
+
 /// A line that one node of a Raft cluster has logged. A message is logged at both ends: before it
-/// is sent, and before it is handled. Other fields are ignored.
+/// is sent, and before it is handled. A field or a type may also be in another letter case, or in
+/// snake case. Other fields are ignored.
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct Line {
     /// The node that writes the line. Only `NewRun` has none.
@@ -14,6 +69,45 @@ pub(super) struct Line {
     pub(super) seq: Option<Number>,
     #[serde(flatten)]
     pub(super) content: Content,
+}
+
+impl Line {
+    pub(super) fn read(mut json: Exact<'_>) -> Result<Self, String> {
+        respell(&mut json, FORMAT.fields, convert);
+        Self::deserialize(&json).map_err(explained)
+    }
+}
+
+/// Brings the value of a field into the form that serde reads. Returns false for an unknown field.
+fn convert(name: Option<&str>, value: &mut Exact<'_>) -> bool {
+    match (name, &mut *value) {
+        (Some("command"), _) => *value = Exact::String(value.to_string().into()),
+        (Some("type"), Exact::String(written)) => {
+            if let Some(proper) = recognise(written, TYPES) {
+                *written = proper.into();
+            }
+        }
+        (Some("entries"), Exact::Array(entries)) => {
+            for entry in entries {
+                // An entry may also be a list of its term and its command.
+                if let Exact::Array(cells) = entry {
+                    _ = cells.get_mut(1).map(|cell| convert(Some("command"), cell));
+                }
+                respell(entry, &["term", "command"], convert);
+            }
+        }
+        // A name may have more than 64 bits.
+        (Some("node" | "from" | "to" | "votedFor"), Exact::Number(digits)) => {
+            *value = Exact::String(std::mem::take(digits));
+        }
+        (Some("voters" | "oldVoters"), Exact::Array(names)) => {
+            names
+                .iter_mut()
+                .for_each(|one| _ = convert(Some("node"), one));
+        }
+        _ => {}
+    }
+    name.is_some()
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -47,6 +141,7 @@ pub(super) enum Content {
         header: Header,
         success: bool,
         /// The index up to which the leader may take the logs to match, or 0. A success needs it.
+        /// In a rejection it is judged only if the leader counts it.
         match_index: Option<Number>,
     },
     /// A leader sends a snapshot, or a part of one.
@@ -72,7 +167,8 @@ pub(super) enum Content {
     Apply {
         index: Number,
         /// The entry's command, as in `AppendEntries`.
-        command: Json,
+        #[schemars(with = "Json")]
+        command: String,
     },
     /// The node's process starts. The fields tell what it has found on its disk.
     Start {
@@ -117,8 +213,9 @@ pub(super) struct Header {
 pub(super) struct Entry {
     pub(super) term: Option<Number>,
     /// Any value, such as a hash. It is null if the state machine never sees the entry.
-    #[serde(default, deserialize_with = "present")]
-    pub(super) command: Option<Json>,
+    #[serde(default)]
+    #[schemars(with = "Option<Json>")]
+    pub(super) command: Option<String>,
 }
 
 /// The name of a node. The number 1 and the string "1" are the same name.

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use quorate_machine::NodeId;
 
-use super::run::{Body, Event, Gap, Place, Position, Run, Source, Term};
+use super::run::{Body, Place, Position, Run, Source, Term};
 use super::traffic::{Excuse, Traffic};
 
 /// A candidate's request for votes.
@@ -115,20 +115,14 @@ pub(super) struct Leaders {
 }
 
 impl Leaders {
-    /// Also notes a gap for each node, if the logs begin while a leader is already in office.
-    pub(super) fn of(run: &Run, traffic: &mut Traffic, beginning: Place) -> Self {
-        let is_sole = |(source, event): (Source, &Event)| {
-            let alone = source.node.into();
-            matches!(event, Event::Voters(voters) if voters.has_majority(alone))
-        };
+    pub(super) fn of(run: &Run, traffic: &Traffic, beginning: Place) -> Self {
         let mut leaders = Self {
             by_term: BTreeMap::new(),
             requests: BTreeMap::new(),
             bootstrap_end: 0,
-            has_sole_voter: run.events().any(is_sole),
+            has_sole_voter: run.has_sole_voter(),
         };
         leaders.find_senders(traffic);
-        leaders.note_late_beginnings(run, traffic);
         leaders.find_creators(run, traffic);
         // What a lone node applies belongs to some log, even if no message shows any.
         let source = Source {
@@ -137,7 +131,7 @@ impl Leaders {
         };
         let first = leaders.by_term.entry(Term::new(0));
         first.or_insert(Leader::new(source, false));
-        leaders.find_bases(run);
+        leaders.find_bases(run, traffic);
         let early = leaders.by_term.range(..leaders.first_election());
         let silent = early.filter(|(_, leader)| !leader.has_sent);
         leaders.bootstrap_end = silent.map(|(_, leader)| leader.end).max().unwrap_or(0);
@@ -186,21 +180,6 @@ impl Leaders {
         }
     }
 
-    fn note_late_beginnings(&self, run: &Run, traffic: &mut Traffic) {
-        let is_in_office = self.by_term.range(..self.first_election()).next().is_some();
-        if !is_in_office || self.has_sole_voter {
-            return;
-        }
-        for (node, gap) in run.nodes.iter().zip(&mut traffic.gaps) {
-            let is_start = |(_, event): &(Place, Event)| matches!(event, Event::Start(_));
-            if let Some((first, _)) = node.events.first()
-                && !node.events.iter().any(is_start)
-            {
-                gap.get_or_insert(Gap::LateBeginning(*first));
-            }
-        }
-    }
-
     /// Finds the leaders that have appended entries and sent none, and the end of each log. Such
     /// entries spread only if their creator leads again, so it is the first node to name them.
     fn find_creators(&mut self, run: &Run, traffic: &Traffic) {
@@ -231,7 +210,7 @@ impl Leaders {
 
     /// Finds the bases from the last term to the first. What a log shows of older terms is also
     /// evidence about the log from which it has inherited them.
-    fn find_bases(&mut self, run: &Run) {
+    fn find_bases(&mut self, run: &Run, traffic: &Traffic) {
         let mut inherited: BTreeMap<Term, Spans> = BTreeMap::new();
         for Request { source, last } in self.requests.values().flatten() {
             let spans = inherited.entry(last.term).or_default();
@@ -241,7 +220,9 @@ impl Leaders {
         for term in terms {
             let mut leader = self.by_term[&term];
             let requests = self.requests_of(term, leader.source.node);
-            if let Some(request) = requests.min_by_key(|request| request.last) {
+            // A node with a gap may have lost that election, and got its entries from the winner.
+            let is_certain = leader.has_sent || traffic.gap(leader.source.node).is_none();
+            if let Some(request) = requests.filter(|_| is_certain).min_by_key(|one| one.last) {
                 leader.has_asked = true;
                 leader.base = request.last;
                 leader.base_place = request.source.place;

@@ -1,24 +1,23 @@
-//! Collects the lines of a run, and gets past those that a crash has damaged.
+//! Collects the lines of a run.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry as Slot;
 
 use quorate_machine::{NodeId, NodeSet};
 use quorate_prover::hashed;
-use serde::de::IgnoredAny;
-use serde_json::Value as Json;
 
-use super::format::{Content, Entry, Header, Line, Name, Number};
+use super::damage::Damage;
+use super::format::{Content, Entry, FORMAT, Header, Line, Name, Number};
 use super::run::{
     Body, Command, Disk, Event, Gap, Message, Node, Place, Position, Run, Source, Term, Voters,
     slot,
 };
-use crate::lines::{Log, LogError, without_position};
+use crate::json::Json;
+use crate::lines::{Log, LogError};
+use crate::pieces::Piece;
 
 /// The most characters of a command that a report prints.
 const COMMAND_CHARS_MAX: usize = 40;
-/// The most places in a damaged line at which the beginning of an intact one is sought.
-const RECOVERY_ATTEMPTS_MAX: usize = 200;
 /// The capacity of a [`NodeSet`].
 const NODES_MAX: usize = 64;
 
@@ -26,85 +25,67 @@ const NODES_MAX: usize = 64;
 #[derive(Default)]
 pub(super) struct Reader {
     run: Run,
-    /// The lines that were skipped.
-    pub(super) damaged: Vec<Place>,
-    /// A damaged line that no intact one has followed yet.
-    unexplained: Option<Place>,
-    /// The nodes that have lines in the current file, and the number of its intact lines.
-    writers: NodeSet,
-    intact: u64,
+    pub(super) damage: Damage,
 }
 
 impl Reader {
-    /// Reads on in the file with this index. Returns the run that a `NewRun` line ends, or `None`
-    /// at the end of the file.
-    pub(super) fn read(&mut self, file: usize, log: &mut Log<'_>) -> Result<Option<Run>, LogError> {
+    /// Reads the file with this index, and passes on each run that a `NewRun` line ends.
+    pub(super) fn read(
+        &mut self,
+        file: usize,
+        log: &mut Log<'_>,
+        mut on_run: impl FnMut(Run) -> Result<(), String>,
+    ) -> Result<(), LogError> {
+        let (mut lines, mut has_record, mut is_binary) = (0_u64, false, false);
         while log.advance()? {
-            let place = Place {
-                file,
-                line: log.number(),
-            };
-            let Some(line) = self.parse(log, place)? else {
-                continue;
-            };
-            self.intact += 1;
-            if let Content::NewRun { note } = line.content {
-                self.unexplained = None;
-                self.writers = NodeSet::EMPTY;
-                let next = Run {
-                    note,
-                    ..Run::default()
+            lines += 1;
+            let line = log.number();
+            let place = Place { file, line };
+            for piece in FORMAT.pieces(log.line()) {
+                let reason = match piece {
+                    Piece::Record(json) => {
+                        has_record = true;
+                        let added = self.add(json, place, &mut on_run);
+                        added.map_err(|words| log.mistake(&words))?;
+                        continue;
+                    }
+                    Piece::Text => {
+                        self.damage.text.push(place);
+                        continue;
+                    }
+                    Piece::Fragment(text) if is_unclosed_line(log, text) => {
+                        "lacks a closing quote or bracket".to_owned()
+                    }
+                    Piece::Fragment(_) => {
+                        self.damage.on_fragment(place);
+                        continue;
+                    }
+                    Piece::Malformed(at) => format!("is no JSON from column {} on", at + 1),
+                    Piece::Binary => {
+                        is_binary = true;
+                        "is not UTF-8 text".to_owned()
+                    }
                 };
-                return Ok(Some(std::mem::replace(&mut self.run, next)));
+                self.damage.on_unreadable(place, reason);
             }
-            self.add(line, place).map_err(|words| log.mistake(&words))?;
         }
-        let damaged = self.damaged.iter().rev();
-        let damaged = damaged.take_while(|place| place.file == file).count();
-        // One damaged line may be all that a process wrote before it was killed.
-        if std::mem::take(&mut self.intact) == 0 && damaged > 1 {
-            return Err(LogError(format!(
-                "no line of {} is JSON. Write one object in each line",
-                log.name()
-            )));
+        self.damage.on_end_of_file();
+        let name = log.name();
+        // One line may be all that a process wrote before it was killed.
+        match (has_record, is_binary) {
+            (false, true) => Err(LogError(format!(
+                "{name} is not UTF-8 text. Decompress or convert it."
+            ))),
+            (false, false) if lines > 1 => Err(LogError(format!(
+                "no line of {name} is JSON. Write one object in each line, with `node` and `type`."
+            ))),
+            _ => Ok(()),
         }
-        // A crash explains a damaged last line, but not several.
-        if let Some(place) = self.unexplained.take()
-            && self.damaged.last() != Some(&place)
-        {
-            self.note_gap(self.writers, Gap::Damaged(place));
-        }
-        self.writers = NodeSet::EMPTY;
-        Ok(None)
     }
 
     /// The last run.
     pub(super) fn finish(&mut self) -> Run {
         std::mem::take(&mut self.run)
-    }
-
-    /// Parses the current line. Of one that is no JSON, it returns what a restarted process has
-    /// appended, if anything.
-    fn parse(&mut self, log: &Log<'_>, place: Place) -> Result<Option<Line>, LogError> {
-        let bytes = log.line();
-        let error = match serde_json::from_slice(bytes) {
-            Ok(line) => return Ok(Some(line)),
-            Err(error) => error,
-        };
-        if bytes.starts_with(b"{") && serde_json::from_slice::<IgnoredAny>(bytes).is_ok() {
-            return Err(log.mistake(&without_position(&error)));
-        }
-        self.damaged.push(place);
-        self.unexplained.get_or_insert(place);
-        let openings = (1..bytes.len()).rev().filter(|at| bytes[*at] == b'{');
-        let mut suffixes = openings.take(RECOVERY_ATTEMPTS_MAX).map(|at| &bytes[at..]);
-        Ok(suffixes.find_map(|suffix| serde_json::from_slice(suffix).ok()))
-    }
-
-    fn note_gap(&mut self, nodes: NodeSet, gap: Gap) {
-        for node in nodes {
-            self.run.nodes[slot(node)].gap.get_or_insert(gap);
-        }
     }
 
     fn member(&mut self, name: Name) -> Result<NodeId, String> {
@@ -135,28 +116,52 @@ impl Reader {
         names.into_iter().map(|name| self.member(name)).collect()
     }
 
-    fn add(&mut self, line: Line, place: Place) -> Result<(), String> {
+    fn add(
+        &mut self,
+        json: Json<'_>,
+        place: Place,
+        on_run: &mut impl FnMut(Run) -> Result<(), String>,
+    ) -> Result<(), String> {
+        let line = Line::read(json)?;
+        self.damage.on_record(&line.content);
+        if let Content::NewRun { note } = line.content {
+            self.damage.on_new_run();
+            let ended = self.finish();
+            self.run.note = note;
+            return on_run(ended);
+        }
         let name = line.node.ok_or("missing field `node`, the line's writer")?;
         let node = self.member(name)?;
-        self.writers.insert(node);
         let is_start = matches!(line.content, Content::Start { .. });
-        // A line is written before its action. So one that a crash has torn hides nothing.
-        if let Some(damaged) = self.unexplained.take()
-            && !(is_start && self.damaged.last() == Some(&damaged))
-        {
-            self.note_gap(self.writers, Gap::Damaged(damaged));
-        }
-        let writer = &mut self.run.nodes[slot(node)];
-        let seq = line.seq.map(|Number(seq)| seq);
-        writer.lacks_seq |= seq.is_none();
-        let before = std::mem::replace(&mut writer.seq, seq);
-        if !is_start && before.zip(seq).is_some_and(|(last, seq)| last + 1 != seq) {
-            writer.gap.get_or_insert(Gap::Skipped(place));
-        }
+        self.note_sequence(node, line.seq.map(|Number(seq)| seq), is_start, place);
         let event = self.event(line.content, Source { node, place })?;
         let events = &mut self.run.nodes[slot(node)].events;
         events.extend(event.map(|event| (place, event)));
         Ok(())
+    }
+
+    /// Notes whether lines of the node may be missing before the one at `place`.
+    fn note_sequence(&mut self, node: NodeId, seq: Option<u64>, is_start: bool, place: Place) {
+        let writer = &mut self.run.nodes[slot(node)];
+        writer.lacks_seq |= seq.is_none();
+        writer.first_seq = writer.first_seq.or(seq);
+        let numbers = std::mem::replace(&mut writer.seq, seq).zip(seq);
+        if numbers.is_some_and(|(last, seq)| last + 1 == seq) {
+            return;
+        }
+        let last = writer.events.last().map(|(place, _)| *place);
+        if let Some(damaged) = self.damage.since(last, place.file) {
+            writer.gap.get_or_insert(Gap::Damaged(damaged));
+        }
+        let Some((last, seq)) = numbers else { return };
+        writer.is_renumbered |= seq <= last;
+        if !is_start || last < seq {
+            writer.gap.get_or_insert(Gap::Skipped(place));
+        }
+        // The process has started again, although no line says so.
+        if !is_start && seq <= last.min(1) {
+            writer.events.push((place, Event::Start(Disk::default())));
+        }
     }
 
     /// The event of a line, unless it is a message of a node to itself.
@@ -185,7 +190,12 @@ impl Reader {
             } => {
                 commit = leader_commit.0;
                 named = numbered(prev_log_index, prev_log_term, entries.unwrap_or_default())?;
-                (header, Body::Entries(named.last().map_or(0, |last| last.0)))
+                let [previous, last] =
+                    [named.first(), named.last()].map(|entry| entry.map_or(0, |entry| entry.0));
+                if named.iter().skip(1).any(|(_, one)| one.command.is_none()) {
+                    self.run.without_command.get_or_insert(writer.place);
+                }
+                (header, Body::Entries { last, previous })
             }
             Content::InstallSnapshot {
                 header,
@@ -207,6 +217,11 @@ impl Reader {
                 )?;
                 (header, Body::Acknowledgement(index.0))
             }
+            Content::AppendEntriesResult {
+                header,
+                match_index: Some(Number(index @ 1..)),
+                ..
+            } => (header, Body::Rejection(index)),
             Content::InstallSnapshotResult {
                 header,
                 match_index,
@@ -240,10 +255,18 @@ impl Reader {
     }
 
     fn message(&mut self, header: Header, commit: u64, body: Body) -> Result<Message, String> {
+        let is_request = matches!(
+            body,
+            Body::Request(_) | Body::Entries { .. } | Body::Snapshot(_)
+        );
         Ok(Message {
             term: Term::new(header.term.0),
             from: self.member(header.from)?,
-            to: self.member(header.to)?,
+            to: if is_request {
+                self.member(header.to)?
+            } else {
+                self.id(header.to)?
+            },
             commit: commit.max(header.commit_index.map_or(0, |index| index.0)),
             body,
         })
@@ -289,20 +312,16 @@ impl Reader {
         }))
     }
 
-    fn command(&mut self, json: &Json) -> Command {
-        let command = match json {
-            Json::Null => Command::NULL,
-            Json::Bool(_)
-            | Json::Number(_)
-            | Json::String(_)
-            | Json::Array(_)
-            | Json::Object(_) => Command(hashed(json)),
+    /// `text` is the canonical JSON of the command.
+    fn command(&mut self, text: &str) -> Command {
+        let command = match text {
+            "null" => Command::NULL,
+            _ => Command(hashed(text)),
         };
         self.run.texts.entry(command).or_insert_with(|| {
-            let text = json.to_string();
             match text.char_indices().nth(COMMAND_CHARS_MAX) {
                 Some((end, _)) => format!("{}...", &text[..end]),
-                None => text,
+                None => text.to_owned(),
             }
         });
         command
@@ -315,8 +334,9 @@ impl Reader {
             place: writer.place,
         };
         let is_sent = message.from == writer.node;
-        for (index, entry) in named {
-            let Some(term) = entry.term.filter(|_| index > 0) else {
+        for (index, entry) in named.into_iter().filter(|(index, _)| *index > 0) {
+            let Some(term) = entry.term else {
+                self.run.without_term.get_or_insert(writer.place);
                 continue;
             };
             let term = Term::new(term.0);
@@ -334,6 +354,16 @@ impl Reader {
             }
         }
     }
+}
+
+/// True if the program has written all of a line that looks like a fragment, and its line break.
+fn is_unclosed_line(log: &Log<'_>, fragment: &[u8]) -> bool {
+    let is_whole = || {
+        let closed = [fragment, b"}"].concat();
+        Json::parse(&closed, 0).is_ok_and(|(json, _)| Line::read(json).is_ok())
+    };
+    let is_last = log.line().as_ptr_range().end == fragment.as_ptr_range().end;
+    log.is_terminated() && is_last && (fragment.ends_with(b"}") || is_whole())
 }
 
 fn position(index: Number, term: Number) -> Position {

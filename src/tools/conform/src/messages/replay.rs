@@ -82,6 +82,11 @@ struct Replay<'a> {
     /// The term that is being replayed, and the latest one that has a leader.
     term: Term,
     led_term: Term,
+    /// A later leader, whom the referee meets only once it commits something. The highest committed
+    /// entry is far back in its log.
+    uncrowned: Option<(Term, Source)>,
+    /// The rejections of this term that bind their senders.
+    counted_rejections: BTreeSet<(NodeId, u64)>,
     /// The highest committed entry, and the line that has committed it.
     top: Option<(Position, Source)>,
     /// The first command of each entry, and the line that names it.
@@ -99,6 +104,8 @@ pub(super) fn replay(run: &Run, traffic: &Traffic, leaders: &Leaders, claims: Cl
         voters: vec![Voter::default(); run.nodes.len()],
         term: Term::NONE,
         led_term: Term::NONE,
+        uncrowned: None,
+        counted_rejections: BTreeSet::new(),
         top: None,
         commands: HashMap::new(),
         findings: Findings::default(),
@@ -133,6 +140,7 @@ impl Replay<'_> {
         mut claims: TermClaims,
         mut commands: Vec<(Source, Position, Command)>,
     ) -> Outcome {
+        self.counted_rejections = claims.counted_rejections;
         for request in self.leaders.requests.get(&self.term).into_iter().flatten() {
             self.campaign(*request)?;
         }
@@ -152,6 +160,7 @@ impl Replay<'_> {
             self.claim(source, claim)?;
         }
         for (source, count) in &claims.counts {
+            self.crown()?;
             self.count(*source, count);
         }
         // The others may only repeat what the leader has told them.
@@ -341,7 +350,7 @@ impl Replay<'_> {
             // The voter's earlier lines come first, unless they need the leader.
             let end = claims.iter().position(is_vote).map_or(0, |at| at + 1);
             let earlier = claims.extract_if(..end, |(source, claim)| {
-                source.node == voter && !matches!(claim, Claim::Acknowledgement { .. })
+                source.node == voter && matches!(claim, Claim::Vote { .. } | Claim::Start { .. })
             });
             for (source, claim) in earlier.collect::<Vec<_>>() {
                 self.claim(source, claim)?;
@@ -365,7 +374,11 @@ impl Replay<'_> {
             certain(step!(self.steps, REFEREE.presume_votes(node, term)));
         }
         self.open_logs(term)?;
-        self.crown(leader.source)?;
+        self.uncrowned = Some((term, leader.source));
+        let is_far = |(top, _)| self.logs.has_far_back(term, top);
+        if leader.rival.is_some() || !self.top.is_some_and(is_far) {
+            self.crown()?;
+        }
         leader.rival.map_or(Ok(()), |rival| {
             certain(step!(self.steps, REFEREE.presume_votes(rival.node, term)));
             let first = leader.source;
@@ -374,8 +387,11 @@ impl Replay<'_> {
         })
     }
 
-    fn crown(&mut self, leader: Source) -> Outcome {
-        let term = self.term;
+    /// Presents the latest leader to the referee, unless that is done.
+    fn crown(&mut self) -> Outcome {
+        let Some((term, leader)) = self.uncrowned.take() else {
+            return Ok(());
+        };
         if let Some((top, _)) = self.top {
             // If the log lacks the entry, the referee says so next.
             _ = self.logs.show(&mut self.steps, term, top);
@@ -403,10 +419,13 @@ impl Replay<'_> {
         entries.sort_by_key(|(_, source)| source.place);
         for (&(index, term), &source) in entries {
             let entry = Position { term, index };
+            if self.logs.has_far_back(log, entry) {
+                continue;
+            }
             let Err(guard) = self.logs.show(&mut self.steps, log, entry) else {
                 continue;
             };
-            let actual = self.logs.entry(&mut self.steps, log, index).term;
+            let actual = self.logs.entry(log, index).term;
             let shown_in = |log| self.run.entries.get(log)?.get(&(index, actual)).copied();
             let leader = self.logs.leaders[&log];
             let breach = if log < term {
@@ -460,6 +479,14 @@ impl Replay<'_> {
             } => {
                 self.acknowledge(source, index, offered, excuse)?;
                 if is_binding {
+                    self.keep(source, index);
+                }
+                Ok(())
+            }
+            Claim::Rejection(index) => {
+                let place = Some(source.place);
+                self.acknowledge(source, index, Mark { index, place }, None)?;
+                if self.counted_rejections.contains(&(source.node, index)) {
                     self.keep(source, index);
                 }
                 Ok(())
@@ -601,6 +628,7 @@ impl Replay<'_> {
             },
         };
         self.excuse(commit.excuse, source, breach, guard)?;
+        self.crown()?;
         certain(step!(
             self.steps,
             REFEREE.presume_results(self.led_term, index)
@@ -676,7 +704,7 @@ impl Replay<'_> {
 
     /// The first committed command strictly between two indexes, and a line that shows it.
     fn command_between(
-        &mut self,
+        &self,
         after: u64,
         before: u64,
         applied: &BTreeMap<u64, Source>,
@@ -684,10 +712,9 @@ impl Replay<'_> {
         let applied = applied.range(after + 1..).next();
         let applied = applied.filter(|(index, _)| **index < before);
         let end = applied.map_or(before, |(index, _)| *index + 1);
-        let sent: Vec<_> = self.sent_commands(after + 1, end).collect();
-        let mut committed = sent.into_iter().filter(|(entry, _)| {
-            self.logs.entry(&mut self.steps, self.led_term, entry.index) == *entry
-        });
+        let sent = self.sent_commands(after + 1, end);
+        let mut committed =
+            sent.filter(|(entry, _)| self.logs.entry(self.led_term, entry.index) == *entry);
         let sent = committed.next().map(|(entry, by)| (entry.index, by));
         sent.or(applied.map(|(index, source)| (*index, *source)))
     }

@@ -120,13 +120,19 @@ pub(super) enum Body {
     Request(Position),
     /// A vote that is granted.
     Vote,
-    /// The leader's log up to this index. It is 0 in a heartbeat that names no entry.
-    Entries(u64),
+    /// The leader's log up to `last`, which is 0 in a heartbeat that names no entry.
+    Entries {
+        last: u64,
+        /// The index before the entries that it carries.
+        previous: u64,
+    },
     /// The leader's snapshot up to this index.
     Snapshot(u64),
     /// The sender has the leader's log up to this index.
     Acknowledgement(u64),
-    /// A rejection, or anything else that claims nothing but its commit index.
+    /// A rejection that names an index: see `rejections.rs`.
+    Rejection(u64),
+    /// Anything else, which claims nothing but its commit index.
     Other,
 }
 
@@ -134,14 +140,18 @@ impl Message {
     /// If only a leader may send the message, the last index that it names.
     pub(super) fn leader_index(&self) -> Option<u64> {
         match self.body {
-            Body::Entries(index) | Body::Snapshot(index) => Some(index),
-            Body::Request(_) | Body::Vote | Body::Acknowledgement(_) | Body::Other => None,
+            Body::Entries { last: index, .. } | Body::Snapshot(index) => Some(index),
+            Body::Request(_)
+            | Body::Vote
+            | Body::Acknowledgement(_)
+            | Body::Rejection(_)
+            | Body::Other => None,
         }
     }
 }
 
 /// The state that a node has found on its disk, as far as it tells.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Disk {
     pub(super) term: Option<Term>,
     #[expect(
@@ -168,6 +178,23 @@ pub(super) enum Event {
     Voters(Voters),
 }
 
+impl Event {
+    pub(super) fn message(&self) -> Option<Message> {
+        match self {
+            Self::Sent(message) | Self::Received(message) => Some(*message),
+            Self::Apply { .. } | Self::Start(_) | Self::Voters(_) => None,
+        }
+    }
+
+    /// The disk of a `Start`.
+    pub(super) fn disk(&self) -> Option<Disk> {
+        match self {
+            Self::Start(disk) => Some(*disk),
+            Self::Sent(_) | Self::Received(_) | Self::Apply { .. } | Self::Voters(_) => None,
+        }
+    }
+}
+
 /// A line that shows what a node has said: its own, or else that of a receiver.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Source {
@@ -180,7 +207,7 @@ pub(super) struct Source {
 pub(super) enum Gap {
     /// No file has a line of the node.
     NoLines,
-    /// The node was running before its first line, which is this one.
+    /// The node may have been running before its first line, which is this one.
     LateBeginning(Place),
     /// This line cannot be read.
     Damaged(Place),
@@ -200,6 +227,9 @@ pub(super) struct Node {
     /// The `seq` of its latest line. If all lines have one, none can be missing unnoticed.
     pub(super) seq: Option<u64>,
     pub(super) lacks_seq: bool,
+    pub(super) first_seq: Option<u64>,
+    /// True if `seq` begins anew at a restart, and so cannot show a loss just before that.
+    pub(super) is_renumbered: bool,
 }
 
 #[derive(Debug, Default)]
@@ -207,7 +237,8 @@ pub(super) struct Run {
     pub(super) note: Option<String>,
     /// All nodes that a line names. The index is the node's id.
     pub(super) nodes: Vec<Node>,
-    /// Those that not only `votedFor` names. Some libraries write 0 or -1 there for no vote.
+    /// Those that may be voters. That leaves out a name that only gets results, and one that only
+    /// `votedFor` has: some libraries write 0 or -1 there for no vote.
     pub(super) members: NodeSet,
     /// For each term, the entries that its leader has named, by their index and their term.
     pub(super) entries: BTreeMap<Term, BTreeMap<(u64, Term), Source>>,
@@ -216,6 +247,9 @@ pub(super) struct Run {
     pub(super) commands: BTreeMap<(u64, Term, Command), (Term, Source)>,
     /// The beginning of each command's text.
     pub(super) texts: HashMap<Command, String>,
+    /// The first line that has an entry without its term, and the first with one without a command.
+    pub(super) without_term: Option<Place>,
+    pub(super) without_command: Option<Place>,
 }
 
 impl Run {
@@ -225,6 +259,41 @@ impl Run {
 
     pub(super) fn node(&self, id: NodeId) -> &Node {
         &self.nodes[slot(id)]
+    }
+
+    /// True if some node has been the only voter.
+    pub(super) fn has_sole_voter(&self) -> bool {
+        self.events().any(|(source, event)| {
+            matches!(event, Event::Voters(voters) if voters.has_majority(source.node.into()))
+        })
+    }
+
+    /// The members that may not exist, with a line that names one. They have no lines, and are not
+    /// named both in an election and in replication, as even a voter that is always down would be.
+    pub(super) fn strays(&self) -> Option<(NodeSet, Source)> {
+        let (mut electing, mut replicating) = (NodeSet::EMPTY, NodeSet::EMPTY);
+        let messages = || {
+            let events = self.events();
+            events.filter_map(|(source, event)| Some((source.place, event.message()?)))
+        };
+        for (_, Message { from, to, body, .. }) in messages() {
+            let named = match body {
+                Body::Request(_) | Body::Vote => &mut electing,
+                Body::Entries { .. } | Body::Snapshot(_) | Body::Acknowledgement(_) => {
+                    &mut replicating
+                }
+                Body::Rejection(_) | Body::Other => continue,
+            };
+            named.insert(from);
+            named.insert(to);
+        }
+        let unproven = self.members.difference(electing.intersection(replicating));
+        let is_silent = |node: &NodeId| self.node(*node).events.is_empty();
+        let strays: NodeSet = unproven.iter().filter(is_silent).collect();
+        messages().find_map(|(place, Message { from, to, .. })| {
+            let node = [from, to].into_iter().find(|id| strays.contains(*id))?;
+            Some((strays, Source { node, place }))
+        })
     }
 
     /// The lines of all nodes.

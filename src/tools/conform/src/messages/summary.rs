@@ -6,8 +6,11 @@ use quorate_drawing::terminal::WIDTH_MAX;
 use quorate_drawing::text::wrap;
 
 use super::breach::Rule;
+use super::damage::Damage;
+use super::omissions::Omissions;
 use super::replay::{Findings, Objection};
-use super::run::{Event, slot};
+use super::reruns;
+use super::run::{Place, slot};
 use super::traffic::Traffic;
 use super::wording::Wording;
 use crate::Verdict;
@@ -61,20 +64,18 @@ pub struct Summary {
     runs: usize,
     lines: usize,
     refusals: Vec<Refusals>,
-    /// The runs that break no rule, but have lines that could not be judged, and those lines.
-    doubtful_runs: usize,
+    /// The lines that could not be read, or not be judged in a run that breaks no rule.
     doubts: Notes,
     /// The passing runs in which an applied command was compared, and the number of comparisons.
     tested_runs: usize,
     compared: u64,
     gaps: Notes,
-    damaged: Vec<String>,
-    names_voters: bool,
+    /// The lines of plain text, and those that a crash has torn.
+    text: Vec<String>,
+    torn: Vec<String>,
+    omissions: Omissions,
     /// The nodes of the last run.
     members: Vec<String>,
-    /// True if some node that applies commands logs no start, and if some start tells of a disk.
-    lacks_starts: bool,
-    has_disks: bool,
 }
 
 impl Summary {
@@ -82,7 +83,7 @@ impl Summary {
     pub fn verdict(&self) -> Verdict {
         if !self.refusals.is_empty() {
             Verdict::Violation
-        } else if self.doubtful_runs > 0 || self.tested_runs == 0 {
+        } else if self.doubts.count > 0 || self.tested_runs == 0 {
             Verdict::Inconclusive
         } else {
             Verdict::Pass
@@ -94,7 +95,7 @@ impl Summary {
         self.refusals.iter().map(|refusals| refusals.rule)
     }
 
-    /// The number of lines that break a rule, unless lines are missing from the logs.
+    /// The number of lines that cannot be read, or that break a rule unless others are missing.
     pub fn doubtful_lines(&self) -> usize {
         self.doubts.count
     }
@@ -105,13 +106,9 @@ impl Summary {
         let members = run.members.iter().map(|id| run.node(id).name.clone());
         self.members = members.collect();
         self.members.sort_unstable();
+        self.omissions.add(wording);
         for (id, node) in run.all().iter().zip(&run.nodes) {
-            let has = |is: fn(&Event) -> bool| node.events.iter().any(|(_, event)| is(event));
             self.lines += node.events.len();
-            self.names_voters |= has(|event| matches!(event, Event::Voters(_)));
-            self.has_disks |= has(|event| matches!(event, Event::Start(disk) if disk.is_told()));
-            self.lacks_starts |= has(|event| matches!(event, Event::Apply { .. }))
-                && !has(|event| matches!(event, Event::Start(_)));
             if let Some(gap) = traffic.gaps[slot(id)].filter(|_| run.members.contains(id)) {
                 self.gaps.add(|| format!("{}.", wording.gap(id, gap)));
             }
@@ -119,7 +116,6 @@ impl Summary {
         if let Some(objection) = &findings.objection {
             self.refuse(wording, objection);
         } else if !findings.doubts.is_empty() {
-            self.doubtful_runs += 1;
             for doubt in &findings.doubts {
                 self.doubts.add(|| {
                     format!(
@@ -136,8 +132,33 @@ impl Summary {
         }
     }
 
-    pub(super) fn note_damaged(&mut self, places: impl Iterator<Item = String>) {
-        self.damaged.extend(places);
+    /// Adds lines that are not judged, since a second run seems to begin at `start`.
+    pub(super) fn add_several(&mut self, wording: Wording<'_>, start: Place) {
+        self.runs += 1;
+        self.lines += wording.run.events().count();
+        self.doubts.add(|| {
+            format!(
+                "The files seem to hold two runs or more, so none is judged: at {}, and at a \
+                 `Start` of each other node, the cluster begins anew. Give each run its own files, \
+                 or a `NewRun` line. If it is one run, all nodes have lost their terms and their \
+                 logs, which breaks Raft.",
+                wording.place(start)
+            )
+        });
+    }
+
+    pub(super) fn note_damage(&mut self, damage: &Damage, files: &[String]) {
+        let name = |place: &Place| format!("{}:{}", files[place.file], place.line);
+        self.text = damage.text.iter().map(name).collect();
+        self.torn = damage.torn.iter().map(name).collect();
+        // These come first, since they may be the cause of the other doubts.
+        let others = std::mem::take(&mut self.doubts);
+        for (place, reason) in &damage.unreadable {
+            self.doubts.add(|| format!("{} {reason}.", name(place)));
+        }
+        self.doubts.first.extend(others.first);
+        self.doubts.first.truncate(NOTES_MAX);
+        self.doubts.count += others.count;
     }
 
     fn refuse(&mut self, wording: Wording<'_>, objection: &Objection) {
@@ -160,10 +181,10 @@ impl Summary {
         let refused: usize = self.refusals.iter().map(|refusals| refusals.runs).sum();
         match self.verdict() {
             Verdict::Violation => format!("VIOLATION: {refused} of {runs}, with {lines}."),
-            Verdict::Inconclusive if self.runs == 0 => {
+            Verdict::Inconclusive if self.runs == 0 && self.doubts.count == 0 => {
                 "INCONCLUSIVE: the logs have no lines.".to_owned()
             }
-            Verdict::Inconclusive if self.doubtful_runs > 0 => format!(
+            Verdict::Inconclusive if self.doubts.count > 0 => format!(
                 "INCONCLUSIVE: no rule is known to be broken in {runs} with {lines}, but {} cannot \
                  be judged.",
                 counted(self.doubts.count, "line")
@@ -187,18 +208,13 @@ impl Summary {
     /// The sentences that limit a pass.
     fn limits(&self) -> Vec<String> {
         let untested = self.runs - self.tested_runs;
-        let mut unjudged = vec!["reads", "the contents of snapshots"];
-        unjudged.extend(self.names_voters.then_some("the choice of voters"));
-        unjudged.extend((!self.has_disks).then_some("what a restart finds on disk"));
-        let repeated = "whether a node without `Start` lines applies a command twice";
-        unjudged.extend(self.lacks_starts.then_some(repeated));
         let empty = (untested > 0).then(|| {
             let runs = counted(untested, "further run");
             format!("Not counted: {runs} without an applied command to compare.")
         });
-        let voters = (!self.names_voters && self.runs == 1)
+        let voters = (!self.omissions.names_voters && self.runs == 1)
             .then(|| format!("The voters are taken to be {}.", enumeration(&self.members)));
-        let unjudged = format!("Not judged: {}.", enumeration(&unjudged));
+        let unjudged = format!("Not judged: {}.", enumeration(&self.omissions.unjudged()));
         empty.into_iter().chain(voters).chain([unjudged]).collect()
     }
 }
@@ -234,6 +250,22 @@ fn report(wording: Wording<'_>, objection: &Objection) -> String {
     if let Some(advice) = account.advice {
         item("If the node is right", advice);
     }
+    if breach.rests_on_absence() {
+        let node = wording.run.node(source.node);
+        if wording.run.nodes.iter().any(|node| node.lacks_seq) {
+            let advice = "A lost line could explain this. With `seq` in each line, it is noticed.";
+            item("If the log is incomplete", advice);
+        } else if node.is_renumbered {
+            let advice = "A lost line just before a `Start` could explain this, since `seq` begins \
+                          anew there. Write each line without a buffer.";
+            item("If the log is incomplete", advice);
+        }
+    }
+    if reruns::is_possible(wording.run) {
+        let advice = "Most nodes start anew, and one falls back to an earlier term. Give each run \
+                      its own files, or a `NewRun` line.";
+        item("If the files hold two runs", advice);
+    }
     let mut lines = wording.run.node(source.node).events.iter();
     if lines.any(|(place, _)| place.file != source.place.file) {
         let advice = "The node has lines in several files. Give each once, from the oldest on.";
@@ -261,11 +293,11 @@ impl fmt::Display for Summary {
         }
         self.doubts.write(f, "Lines without a verdict:")?;
         self.gaps.write(f, "The logs have gaps:")?;
-        if !self.damaged.is_empty() {
-            let places = enumeration(&at_most(NOTES_MAX, &self.damaged));
-            f.write_str(&paragraph(&format!(
-                "Skipped as torn or damaged: {places}."
-            )))?;
+        for (kind, places) in [("torn or damaged", &self.torn), ("plain text", &self.text)] {
+            if !places.is_empty() {
+                let places = enumeration(&at_most(NOTES_MAX, places));
+                f.write_str(&paragraph(&format!("Skipped as {kind}: {places}.")))?;
+            }
         }
         Ok(())
     }

@@ -8,6 +8,7 @@ use std::ops::RangeInclusive;
 
 use quorate_machine::NodeId;
 
+use super::beginnings;
 use super::run::{Body, Event, Gap, Message, Place, Run, Source, Term, slot};
 
 /// The reason why a line that breaks a rule is not refused.
@@ -22,6 +23,8 @@ pub(super) enum Excuse {
     Unreceived(Place),
     /// No line shows with which log the leader of this term was elected.
     UnknownLog(Term),
+    /// The line is right if this node, which this line names, does not exist.
+    Stray(Source),
 }
 
 #[derive(Clone, Copy)]
@@ -66,16 +69,8 @@ impl Traffic {
             unreceived_snapshots: BTreeMap::new(),
         };
         for (node, gap) in run.nodes.iter().zip(&mut traffic.gaps) {
-            let is_start = |(_, event): &(Place, Event)| matches!(event, Event::Start(_));
-            // A node may name its voters before it says that it starts.
-            let mut events = node.events.iter();
-            let first = events.find(|(_, event)| !matches!(event, Event::Voters(_)));
             if node.events.is_empty() {
                 *gap = Some(Gap::NoLines);
-            } else if let Some(first) = first.filter(|first| !is_start(first))
-                && events.any(is_start)
-            {
-                gap.get_or_insert(Gap::LateBeginning(first.0));
             }
         }
         for (message, tally) in tallies(run) {
@@ -97,6 +92,7 @@ impl Traffic {
                 }
             }
         }
+        beginnings::note_late(run, &traffic.messages, &mut traffic.gaps);
         traffic
     }
 

@@ -97,7 +97,7 @@ impl Wording<'_> {
             Gap::NoLines => format!("no file has a line of {node}"),
             Gap::LateBeginning(place) => {
                 format!(
-                    "{node} was running before its first line, {}",
+                    "{node} may have been running before its first line, {}",
                     self.place(place)
                 )
             }
@@ -124,6 +124,12 @@ impl Wording<'_> {
                 "it would be right if its node had received the message of {}. With `seq` in each \
                  line, a lost message can be told from a lost line",
                 self.place(place)
+            ),
+            Excuse::Stray(name) => format!(
+                "it is right unless {} is a voter, which {} names, and which has no lines. Correct \
+                 that name, or log `Voters` lines",
+                self.node(name.node),
+                self.place(name.place)
             ),
             Excuse::UnknownLog(term) => format!(
                 "no line shows with which log the leader of term {term} was elected. The rest of \

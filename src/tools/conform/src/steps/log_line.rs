@@ -4,7 +4,15 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Map, Value as Json};
 
-use crate::lines::without_position;
+use crate::pieces::{Format, Piece};
+use crate::spelling::{explained, field, respell};
+
+pub(super) const FORMAT: Format = Format {
+    is_record: |json| field(json, "node").or(field(json, "nodes")).is_some(),
+    fields: &[
+        "nodes", "node", "hears", "state", "says", "restart", "given", "note",
+    ],
+};
 
 /// A line with `nodes` begins a run. A line with `node` is one step of one node: all that it does
 /// with one input.
@@ -77,21 +85,23 @@ enum StateOfSymbol {
 }
 
 impl Line {
-    pub(super) fn parse(bytes: &[u8]) -> Result<Self, String> {
-        // serde would read a list as the fields in their order.
-        if !bytes.starts_with(b"{") {
-            let advice = "Send the program's other output to standard error";
-            return Err(format!("each line must be a JSON object. {advice}"));
-        }
-        serde_json::from_slice(bytes).map_err(|error| {
-            let words = without_position(&error);
-            let advice = if error.is_eof() {
-                ". Write each object on one line"
-            } else {
-                ""
-            };
-            format!("{words}, at column {}{advice}", error.column())
-        })
+    pub(super) fn read(piece: Piece<'_>) -> Result<Self, String> {
+        let mistake = match piece {
+            Piece::Record(mut json) => {
+                respell(&mut json, FORMAT.fields, |_, _| true);
+                if let Some(key) = json.repeated_key() {
+                    return Err(format!("an object has the key `{key}` twice"));
+                }
+                return Self::deserialize(&json).map_err(explained);
+            }
+            Piece::Malformed(at) => return Err(format!("it is no JSON from column {} on", at + 1)),
+            Piece::Fragment(_) => "the JSON is cut off. Write each object on one line",
+            Piece::Binary => "it is not UTF-8 text. Decompress or convert the file",
+            Piece::Text => {
+                "each line must be a JSON object. Send the program's other output to standard error"
+            }
+        };
+        Err(mistake.to_owned())
     }
 }
 

@@ -57,18 +57,6 @@ fn node_name(json: &Json) -> String {
     }
 }
 
-/// True if JSON's reader may have rounded a number within a value. Two hashes could then be equal.
-fn is_rounded(json: &Json) -> bool {
-    match json {
-        Json::Number(number) => {
-            number.is_f64() && number.as_f64().is_some_and(|float| float.abs() > 9e15)
-        }
-        Json::Array(items) => items.iter().any(is_rounded),
-        Json::Object(fields) => fields.values().any(is_rounded),
-        Json::Null | Json::Bool(_) | Json::String(_) => false,
-    }
-}
-
 /// The sorts of the values in a row of a log, which leaves out the node of a local symbol.
 pub(super) fn sorts_of(symbol: &Symbol) -> Vec<SortId> {
     let columns = symbol
@@ -179,8 +167,6 @@ impl<'a> Reader<'a> {
                     quoted(json)
                 )
             })
-        } else if is_rounded(json) {
-            Err("a number has more than 64 bits: write it as a string".to_owned())
         } else {
             let mut sorted = json.clone();
             sorted.sort_all_objects();

@@ -9,6 +9,7 @@ use super::log_line::Line;
 use super::reader::Reader;
 use super::report::{self, Cause, Finding, Tally};
 use crate::Verdict;
+use crate::pieces::Piece;
 
 /// The first steps of so many causes are reported in full. Further ones are only counted.
 const REPORTS_MAX: usize = 5;
@@ -57,9 +58,9 @@ impl<'a> Session<'a> {
     }
 
     /// Judges the line with this number. Fails if it has a mistake.
-    pub(super) fn read(&mut self, number: u64, bytes: &[u8]) -> Result<(), String> {
+    pub(super) fn read(&mut self, number: u64, piece: Piece<'_>) -> Result<(), String> {
         self.line = usize::try_from(number).unwrap_or(usize::MAX);
-        let result = Line::parse(bytes).and_then(|line| match (&line.nodes, &line.node) {
+        let result = Line::read(piece).and_then(|line| match (&line.nodes, &line.node) {
             (Some(_), None) => self.begin(line),
             (None, Some(_)) => self.step(&line),
             (Some(_), Some(_)) | (None, None) => {

@@ -1,18 +1,23 @@
 //! Runs the program `conform`, as its users do.
 //!
 //! - `raft.rs` has wrong steps of Raft with their correct twins, after short and long logs.
-//! - `messages.rs` has the same for logs of messages, and damaged logs.
+//! - `messages.rs` has the same for logs of messages, and damaged logs. `cluster.rs` writes them.
+//! - `syntax.rs` has other spellings, exact commands, what loggers add, and broken lines.
+//! - `evidence.rs` has logs that cannot show a violation, beside twins that can.
 //! - `recorded.rs` judges logs of real programs. `.ci/run foreign-logs` makes many more.
 //! - `empty_passes.rs` has logs that leave out what a property speaks of.
 //! - `input.rs` has the format, the mistakes in it, and specifications of a user's own.
 //!
 //! The prover's suite `refinement` compares the judge with brute force.
 
+mod cluster;
 mod empty_passes;
+mod evidence;
 mod input;
 mod messages;
 mod raft;
 mod recorded;
+mod syntax;
 
 use std::io::Write;
 use std::process::{Command, Stdio};
