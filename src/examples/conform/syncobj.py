@@ -250,6 +250,7 @@ class MessageCluster(Cluster):
 
     def log_start(self):
         print(json.dumps({"type": "NewRun", "note": f"seed {self.seed}"}))
+        self.seqs = {name: itertools.count(1) for name in self.stores}
         for name, store in self.stores.items():
             self.write(name, {"type": "Start"})
             self.tap_state_machine(name, store)
@@ -279,7 +280,7 @@ class MessageCluster(Cluster):
         handle_input()
 
     def write(self, name, fields):
-        print(json.dumps({"node": name, **fields}))
+        print(json.dumps({"node": name, "seq": next(self.seqs[name]), **fields}))
 
 
 def main():

@@ -88,6 +88,7 @@ type node struct {
 	id      uint64
 	disk    *disk
 	members pb.ConfState // As of the last entry that the node has applied.
+	seq     uint64       // The number of its last line of messages.
 }
 
 // A cluster is the state of one run.
@@ -222,7 +223,8 @@ func (c *cluster) setMembers(n *node, members pb.ConfState) {
 // write logs a line of messages.go, if -messages is set and there is a line.
 func (c *cluster) write(n *node, l line) {
 	if *logsMessages && l != nil {
-		l["node"] = n.id
+		n.seq++
+		l["node"], l["seq"] = n.id, n.seq
 		check(c.out.Encode(l))
 	}
 }

@@ -49,7 +49,7 @@ func main() {
 		check(raft.BootstrapCluster(config, store, store, snapshots, tcp, members))
 	}
 
-	messages := messageLog{id, openToAppend(path + ".log")}
+	messages := &messageLog{node: id, file: openToAppend(path + ".log")}
 	messages.write(store.startLine(snapshots, members))
 	machine, transport := tappedMachine{new(sum), messages}, tapTransport(tcp, messages)
 	node := must(raft.NewRaft(config, machine, store, store, snapshots, transport))

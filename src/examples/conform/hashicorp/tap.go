@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"io"
 	"os"
+	"sync"
 
 	"github.com/hashicorp/raft"
 )
@@ -17,16 +18,21 @@ type line = map[string]any
 type messageLog struct {
 	node raft.ServerID
 	file *os.File
+	lock sync.Mutex
+	seq  uint64 // The number of the last line, by which `conform` notices a lost one.
 }
 
-// write hands the line to the kernel in one call, so threads do not mix their lines, and
-// `kill -9` loses none.
-func (l messageLog) write(fields line) {
-	fields["node"] = l.node
+// write hands the line to the kernel at once, so `kill -9` loses none. The lock keeps the lines in
+// the order of their numbers.
+func (l *messageLog) write(fields line) {
+	l.lock.Lock()
+	defer l.lock.Unlock()
+	l.seq++
+	fields["node"], fields["seq"] = l.node, l.seq
 	check(json.NewEncoder(l.file).Encode(fields))
 }
 
-func (l messageLog) writeMessage(from, to raft.ServerID, fields line) {
+func (l *messageLog) writeMessage(from, to raft.ServerID, fields line) {
 	fields["from"], fields["to"] = from, to
 	l.write(fields)
 }
@@ -85,7 +91,7 @@ func command(entry *raft.Log) any {
 
 type tappedMachine struct {
 	raft.FSM
-	log messageLog
+	log *messageLog
 }
 
 func (m tappedMachine) Apply(entry *raft.Log) any {
@@ -95,11 +101,11 @@ func (m tappedMachine) Apply(entry *raft.Log) any {
 
 type tappedTransport struct {
 	raft.Transport
-	log   messageLog
+	log   *messageLog
 	inbox chan raft.RPC
 }
 
-func tapTransport(inner raft.Transport, log messageLog) raft.Transport {
+func tapTransport(inner raft.Transport, log *messageLog) raft.Transport {
 	t := tappedTransport{inner, log, make(chan raft.RPC)}
 	go func() {
 		for rpc := range inner.Consumer() {

@@ -59,6 +59,8 @@ pub struct Cluster<'a> {
     /// The node with id 1 comes first.
     nodes: Vec<Node>,
     in_flight: Vec<Message>,
+    /// For each node, the number of its last line of messages.
+    seqs: HashMap<u64, u64>,
     /// For each index, the first entry that any node has applied.
     first_applied: HashMap<u64, Entry>,
     is_harmed: bool,
@@ -76,6 +78,7 @@ impl<'a> Cluster<'a> {
             out,
             nodes: ids.iter().map(start).collect(),
             in_flight: Vec::new(),
+            seqs: HashMap::new(),
             first_applied: HashMap::new(),
             is_harmed: false,
         };
@@ -160,7 +163,10 @@ impl<'a> Cluster<'a> {
             let line = state::line(node, &format!("{input:?}"), &events);
             self.write(&line);
         } else {
-            for line in events.iter().filter_map(|event| messages::line(id, event)) {
+            for mut line in events.iter().filter_map(|event| messages::line(id, event)) {
+                let seq = self.seqs.entry(id).or_default();
+                *seq += 1;
+                line["seq"] = json!(*seq);
                 self.write(&line);
             }
         }
