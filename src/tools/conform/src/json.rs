@@ -9,6 +9,8 @@ use serde::de::{Deserializer, Error as _, IntoDeserializer, Visitor};
 
 /// The deepest nesting of lists and objects, which bounds the recursion.
 const DEPTH_MAX: usize = 128;
+/// The number of fields for which a line has room at first.
+const FIELDS_USUAL: usize = 12;
 
 /// It prints in a canonical form: two values are the same if and only if their texts are.
 #[derive(Debug, PartialEq, Eq)]
@@ -42,6 +44,16 @@ impl<'a> Json<'a> {
         Ok((json, parser.at))
     }
 
+    /// The values of an object's fields.
+    pub(crate) fn values(&self) -> impl Iterator<Item = &Self> {
+        let fields = if let Self::Object(fields) = self {
+            fields.as_slice()
+        } else {
+            &[]
+        };
+        fields.iter().map(|(_, value)| value)
+    }
+
     /// The first key that some object within the value has twice.
     pub(crate) fn repeated_key(&self) -> Option<&str> {
         match self {
@@ -72,38 +84,52 @@ struct Parser<'a> {
 }
 
 impl<'a> Parser<'a> {
+    /// The next byte, or 0 at the end. No JSON has that byte.
+    fn byte(&self) -> u8 {
+        if self.at < self.text.len() {
+            self.text[self.at]
+        } else {
+            0
+        }
+    }
+
     /// The next byte after any white space.
-    fn peek(&mut self) -> Option<u8> {
-        while matches!(self.text.get(self.at)?, b' ' | b'\t' | b'\r') {
+    fn peek(&mut self) -> u8 {
+        while matches!(self.byte(), b' ' | b'\t' | b'\r') {
             self.at += 1;
         }
-        Some(self.text[self.at])
+        self.byte()
     }
 
     fn take(&mut self, byte: u8) -> bool {
-        let is_next = self.text.get(self.at) == Some(&byte);
-        self.at += usize::from(is_next);
+        let is_next = self.byte() == byte;
+        if is_next {
+            self.at += 1;
+        }
         is_next
     }
 
     fn punctuation(&mut self, byte: u8) -> bool {
-        self.peek().is_some() && self.take(byte)
+        self.peek() == byte && self.take(byte)
     }
 
     fn value(&mut self, depth: usize) -> Option<Json<'a>> {
-        match self.peek()? {
+        match self.peek() {
             b'{' if depth < DEPTH_MAX => {
                 let start = self.at;
-                let fields = self.list(b'}', |parser| {
-                    let key = parser.string()?;
-                    parser.punctuation(b':').then_some(())?;
-                    Some((key, parser.value(depth + 1)?))
-                })?;
+                let fields =
+                    self.list(b'}', if depth == 0 { FIELDS_USUAL } else { 0 }, |parser| {
+                        let key = parser.string()?;
+                        if !parser.punctuation(b':') {
+                            return None;
+                        }
+                        Some((key, parser.value(depth + 1)?))
+                    })?;
                 self.last = start;
                 Some(Json::Object(fields))
             }
             b'[' if depth < DEPTH_MAX => {
-                let items = self.list(b']', |parser| parser.value(depth + 1));
+                let items = self.list(b']', 0, |parser| parser.value(depth + 1));
                 items.map(Json::Array)
             }
             b'"' => self.string().map(Json::String),
@@ -114,9 +140,14 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn list<T>(&mut self, end: u8, item: impl Fn(&mut Self) -> Option<T>) -> Option<Vec<T>> {
+    fn list<T>(
+        &mut self,
+        end: u8,
+        capacity: usize,
+        item: impl Fn(&mut Self) -> Option<T>,
+    ) -> Option<Vec<T>> {
         self.at += 1;
-        let mut items = Vec::new();
+        let mut items = Vec::with_capacity(capacity);
         while !self.punctuation(end) {
             if !items.is_empty() && !self.take(b',') {
                 return None;
@@ -131,12 +162,14 @@ impl<'a> Parser<'a> {
     }
 
     fn string(&mut self) -> Option<Cow<'a, str>> {
-        self.punctuation(b'"').then_some(())?;
+        if !self.punctuation(b'"') {
+            return None;
+        }
         let start = self.at;
         self.last = start;
         let mut has_escapes = false;
         loop {
-            match self.text.get(self.at)? {
+            match self.byte() {
                 b'"' => break,
                 ..b' ' => return None,
                 b'\\' => {
@@ -157,7 +190,7 @@ impl<'a> Parser<'a> {
 
     fn digits(&mut self) -> Option<()> {
         let start = self.at;
-        while self.at < self.text.len() && self.text[self.at].is_ascii_digit() {
+        while self.byte().is_ascii_digit() {
             self.at += 1;
         }
         (start < self.at).then_some(())

@@ -12,11 +12,19 @@ pub(crate) fn spells(written: &[u8], name: &str) -> bool {
     written.first() != Some(&b'_') && lower.eq(name.bytes().map(|byte| byte.to_ascii_lowercase()))
 }
 
-/// The one of `names` that `written` stands for.
-pub(crate) fn recognise(written: &str, names: &[&'static str]) -> Option<&'static str> {
-    let mut names = names.iter().copied();
-    let exact = names.clone().find(|name| *name == written);
-    exact.or_else(|| names.find(|name| spells(written.as_bytes(), name)))
+/// The place in `names` of the one that `written` stands for.
+pub(crate) fn recognise(written: &str, names: &[&str]) -> Option<usize> {
+    // This runs for each field of each line, and most are spelt as documented.
+    let mut at = 0;
+    while at < names.len() {
+        if names[at].len() == written.len() && *names[at] == *written {
+            return Some(at);
+        }
+        at += 1;
+    }
+    names
+        .iter()
+        .position(|name| spells(written.as_bytes(), name))
 }
 
 /// The value of an object's field.
@@ -28,32 +36,32 @@ pub(crate) fn field<'j, 'a>(json: &'j Json<'a>, name: &str) -> Option<&'j Json<'
     fields.find_map(|(key, value)| spells(key.as_bytes(), name).then_some(value))
 }
 
-/// Gives the fields of an object their proper `names`, and passes each to `convert`, which returns
-/// false to drop it. A field that is repeated with the same value is dropped too. With another
-/// value it stays, and serde refuses it.
+/// Gives the fields of an object their proper `names`, of which there are at most 64, and passes
+/// each to `convert`. A field that is repeated with the same value is dropped. With another value
+/// it stays, and serde refuses it. An unknown field is passed with an empty name.
 pub(crate) fn respell<'a>(
     json: &mut Json<'a>,
     names: &[&'static str],
-    convert: impl Fn(Option<&str>, &mut Json<'a>) -> bool,
+    convert: impl Fn(&str, &mut Json<'a>),
 ) {
     let Json::Object(fields) = json else {
         return;
     };
-    let mut kept = 0;
-    for at in 0..fields.len() {
-        let (earlier, rest) = fields.split_at_mut(at);
-        let this = &mut rest[0];
-        let name = recognise(&this.0, names);
-        if let Some(name) = name {
-            this.0 = Cow::Borrowed(name);
-        }
-        // No valid object has more fields, and the limit keeps the time linear.
-        if convert(name, &mut this.1) && !earlier[..kept.min(names.len())].contains(this) {
-            fields.swap(kept, at);
-            kept += 1;
-        }
+    let (mut seen, mut has_repeats) = (0_u64, false);
+    for (key, value) in &mut *fields {
+        let Some(at) = recognise(key, names) else {
+            convert("", value);
+            continue;
+        };
+        *key = Cow::Borrowed(names[at]);
+        convert(names[at], value);
+        has_repeats |= seen & (1 << at) != 0;
+        seen |= 1 << at;
     }
-    fields.truncate(kept);
+    if has_repeats {
+        fields.sort_by(|one, other| one.0.cmp(&other.0));
+        fields.dedup();
+    }
 }
 
 /// The words of an error, with the remedy for a field that [`respell`] has left twice.

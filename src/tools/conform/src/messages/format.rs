@@ -78,36 +78,34 @@ impl Line {
     }
 }
 
-/// Brings the value of a field into the form that serde reads. Returns false for an unknown field.
-fn convert(name: Option<&str>, value: &mut Exact<'_>) -> bool {
-    match (name, &mut *value) {
-        (Some("command"), _) => *value = Exact::String(value.to_string().into()),
-        (Some("type"), Exact::String(written)) => {
-            if let Some(proper) = recognise(written, TYPES) {
-                *written = proper.into();
+/// Brings the value of a field into the form that serde reads.
+fn convert(name: &str, value: &mut Exact<'_>) {
+    match (name.as_bytes(), &mut *value) {
+        (b"", _) => *value = Exact::Null,
+        (b"command", _) => *value = Exact::String(value.to_string().into()),
+        (b"type", Exact::String(written)) => {
+            if let Some(at) = recognise(written, TYPES) {
+                *written = TYPES[at].into();
             }
         }
-        (Some("entries"), Exact::Array(entries)) => {
+        (b"entries", Exact::Array(entries)) => {
             for entry in entries {
                 // An entry may also be a list of its term and its command.
                 if let Exact::Array(cells) = entry {
-                    _ = cells.get_mut(1).map(|cell| convert(Some("command"), cell));
+                    _ = cells.get_mut(1).map(|cell| convert("command", cell));
                 }
                 respell(entry, &["term", "command"], convert);
             }
         }
         // A name may have more than 64 bits.
-        (Some("node" | "from" | "to" | "votedFor"), Exact::Number(digits)) => {
+        (b"node" | b"from" | b"to" | b"votedFor", Exact::Number(digits)) => {
             *value = Exact::String(std::mem::take(digits));
         }
-        (Some("voters" | "oldVoters"), Exact::Array(names)) => {
-            names
-                .iter_mut()
-                .for_each(|one| _ = convert(Some("node"), one));
+        (b"voters" | b"oldVoters", Exact::Array(names)) => {
+            names.iter_mut().for_each(|one| convert("node", one));
         }
         _ => {}
     }
-    name.is_some()
 }
 
 #[derive(Deserialize, JsonSchema)]

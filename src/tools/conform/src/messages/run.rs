@@ -264,7 +264,8 @@ impl Run {
     /// True if some node has been the only voter.
     pub(super) fn has_sole_voter(&self) -> bool {
         self.events().any(|(source, event)| {
-            matches!(event, Event::Voters(voters) if voters.has_majority(source.node.into()))
+            let alone = source.node.into();
+            matches!(event, Event::Voters(voters) if voters.has_majority(alone))
         })
     }
 

@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Map, Value as Json};
 
+use crate::json::Json as Exact;
 use crate::pieces::{Format, Piece};
 use crate::spelling::{explained, field, respell};
 
@@ -88,8 +89,9 @@ impl Line {
     pub(super) fn read(piece: Piece<'_>) -> Result<Self, String> {
         let mistake = match piece {
             Piece::Record(mut json) => {
-                respell(&mut json, FORMAT.fields, |_, _| true);
-                if let Some(key) = json.repeated_key() {
+                respell(&mut json, FORMAT.fields, |_, _| {});
+                // serde notices a field of the line itself that is there twice.
+                if let Some(key) = json.values().find_map(Exact::repeated_key) {
                     return Err(format!("an object has the key `{key}` twice"));
                 }
                 return Self::deserialize(&json).map_err(explained);
