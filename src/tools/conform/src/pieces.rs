@@ -9,6 +9,8 @@ pub(crate) struct Format {
     pub(crate) is_record: fn(&Json<'_>) -> bool,
     /// The names of all fields.
     pub(crate) fields: &'static [&'static str],
+    /// The names of the kinds of records.
+    pub(crate) types: &'static [&'static str],
 }
 
 #[derive(Debug)]
@@ -18,6 +20,8 @@ pub(crate) enum Piece<'a> {
     Fragment(&'a [u8]),
     /// A record that is no JSON from this offset on.
     Malformed(usize),
+    /// An object that names a kind of record, and yet is none. It may have one inside.
+    Wrapped,
     /// A whole line that is not UTF-8 text.
     Binary,
     /// A whole line that has nothing of a record.
@@ -56,6 +60,8 @@ impl Format {
                         let before = std::mem::take(&mut rest).damage(&line[..start]);
                         pieces.extend(before.map(|(from, _)| Piece::Fragment(&line[from..start])));
                         pieces.push(Piece::Record(json));
+                    } else if rest.broken.is_none() && self.names_type(&line[start..end]) {
+                        pieces.push(Piece::Wrapped);
                     }
                     (at, rest.searched) = (end, end);
                 }
@@ -86,6 +92,11 @@ impl Format {
             None => pieces.push(Piece::Text),
         }
         pieces
+    }
+
+    fn names_type(&self, text: &[u8]) -> bool {
+        let mut words = text.split(|byte| b"\"\\".contains(byte));
+        words.any(|word| self.types.iter().any(|name| spells(word, name)))
     }
 
     /// True if the text has a field in any kind of quotes, or both `node:` and `type:` without.

@@ -1,6 +1,6 @@
 //! Finds the nodes that were running before their logs begin.
 
-use std::collections::HashSet;
+use foldhash::HashSet;
 
 use super::run::{Body, Disk, Event, Gap, Message, Node, Place, Position, Run, Source, Term};
 

@@ -1,6 +1,6 @@
 //! Keeps account of the lines that are no records, and of what they may hide.
 
-use std::collections::HashMap;
+use foldhash::HashMap;
 
 use super::format::Content;
 use super::run::Place;

@@ -42,6 +42,8 @@ pub(super) const FORMAT: Format = Format {
         "oldVoters",
         "note",
     ],
+    // A program's other output often has the words "start" and "other".
+    types: TYPES.split_at(7).0,
 };
 
 const TYPES: &[&str] = &[
@@ -73,6 +75,16 @@ pub(super) struct Line {
 
 impl Line {
     pub(super) fn read(mut json: Exact<'_>) -> Result<Self, String> {
+        // A heartbeat may leave out `entries`, so entries under another name would be taken for one.
+        let is_entry = |entry: &Exact<'_>| field(entry, "term").is_some();
+        let has_entries =
+            |value: &Exact<'_>| matches!(value, Exact::Array(all) if all.iter().any(is_entry));
+        if json.values().any(has_entries)
+            && field(&json, "entries").is_none()
+            && field(&json, "prevLogIndex").is_some()
+        {
+            return Err("the entries have another name: call their field `entries`".to_owned());
+        }
         respell(&mut json, FORMAT.fields, convert);
         Self::deserialize(&json).map_err(explained)
     }

@@ -1,7 +1,8 @@
 //! Shows the specification which entries the leaders have.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::BTreeMap;
 
+use foldhash::{HashMap, HashSet};
 use quorate_prover::conformance::FalseGuard;
 
 use super::leaders::Leader;

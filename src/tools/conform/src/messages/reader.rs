@@ -61,6 +61,7 @@ impl Reader {
                         continue;
                     }
                     Piece::Malformed(at) => format!("is no JSON from column {} on", at + 1),
+                    Piece::Wrapped => "has no `node` and `type` in its outermost object".to_owned(),
                     Piece::Binary => {
                         is_binary = true;
                         "is not UTF-8 text".to_owned()

@@ -4,7 +4,7 @@
 //! the leader counts it. So it is no claim in itself, and is never refused. A leader may count it
 //! if the follower has received the log up to there, in requests that it could accept.
 
-use std::collections::HashMap;
+use foldhash::HashMap;
 
 use super::leaders::Leaders;
 use super::run::{Body, Event, Message, Place, Run, Term, slot};
@@ -21,11 +21,11 @@ struct Held {
 }
 
 pub(super) fn confirming(run: &Run, traffic: &Traffic, leaders: &Leaders) -> Confirming {
-    let mut confirming = Confirming::new();
+    let mut confirming = Confirming::default();
     for node in run.all() {
         // If its requests may lack lines, a follower is believed, as it is with a success.
         let has_gap = traffic.gap(node).is_some();
-        let mut terms: HashMap<Term, Held> = HashMap::new();
+        let mut terms: HashMap<Term, Held> = HashMap::default();
         // The greatest length that its log can have had.
         let mut reach = leaders.bootstrap_end;
         let unlogged = traffic.unlogged[slot(node)].iter();

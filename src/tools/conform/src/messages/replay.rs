@@ -3,9 +3,10 @@
 //! The specification decides: a line is refused only if a guard is false. This module keeps a copy
 //! of some of its state, to choose the actions, and to cite the lines behind a false guard.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
+use foldhash::HashMap;
 use quorate_machine::NodeId;
 use quorate_prover::conformance::FalseGuard;
 
@@ -107,7 +108,7 @@ pub(super) fn replay(run: &Run, traffic: &Traffic, leaders: &Leaders, claims: Cl
         uncrowned: None,
         counted_rejections: BTreeSet::new(),
         top: None,
-        commands: HashMap::new(),
+        commands: HashMap::default(),
         findings: Findings::default(),
     };
     if let Err(Stop::Refused(objection)) = replay.all(claims) {

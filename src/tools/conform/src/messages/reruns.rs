@@ -4,7 +4,7 @@
 //! as it first did, no message may pass from before those starts to after them, and the elections
 //! must then begin again.
 
-use std::collections::HashSet;
+use foldhash::HashSet;
 
 use super::run::{Body, Event, Message, Node, Place, Position, Run, Term, slot};
 

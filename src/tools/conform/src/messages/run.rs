@@ -1,8 +1,9 @@
 //! One run of a cluster, as its logs tell it.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::fmt;
 
+use foldhash::HashMap;
 use quorate_machine::{NodeId, NodeSet};
 use quorate_prover::{Quorum, Value};
 

@@ -1,7 +1,6 @@
 //! The actions of `raft-messages.spec`, as typed values.
 
-use std::collections::HashMap;
-
+use foldhash::HashMap;
 use quorate_machine::NodeId;
 use quorate_prover::conformance::{Atom, FalseGuard, Interpreter};
 use quorate_prover::{Argument, Value};

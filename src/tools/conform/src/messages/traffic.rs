@@ -3,9 +3,10 @@
 //! Some rules are broken by an absence, as when a leader commits without the results of a majority.
 //! A missing line would look the same. So such a rule is applied only if nothing points to one.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
+use foldhash::HashMap;
 use quorate_machine::NodeId;
 
 use super::beginnings;
@@ -138,7 +139,7 @@ impl Traffic {
 
 /// The lines of each distinct message, sorted by the messages.
 fn tallies(run: &Run) -> Vec<(Message, Tally)> {
-    let mut tallies: HashMap<Message, Tally> = HashMap::new();
+    let mut tallies: HashMap<Message, Tally> = HashMap::default();
     for (Source { place, .. }, event) in run.events() {
         let (Event::Sent(message) | Event::Received(message)) = event else {
             continue;

@@ -13,6 +13,7 @@ pub(super) const FORMAT: Format = Format {
     fields: &[
         "nodes", "node", "hears", "state", "says", "restart", "given", "note",
     ],
+    types: &[],
 };
 
 /// A line with `nodes` begins a run. A line with `node` is one step of one node: all that it does
@@ -99,7 +100,7 @@ impl Line {
             Piece::Malformed(at) => return Err(format!("it is no JSON from column {} on", at + 1)),
             Piece::Fragment(_) => "the JSON is cut off. Write each object on one line",
             Piece::Binary => "it is not UTF-8 text. Decompress or convert the file",
-            Piece::Text => {
+            Piece::Text | Piece::Wrapped => {
                 "each line must be a JSON object. Send the program's other output to standard error"
             }
         };

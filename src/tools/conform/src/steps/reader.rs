@@ -1,7 +1,6 @@
 //! Turns the JSON of one run into the symbols and values of a specification, and back into words.
 
-use std::collections::{HashMap, HashSet};
-
+use foldhash::{HashMap, HashSet};
 use quorate_machine::{NodeId, NodeSet};
 use quorate_prover::conformance::{Atom, Edit, Judge, Step};
 use quorate_prover::toolkit::{Kind, NODE, SortId, Symbol, SymbolId, System};
@@ -85,8 +84,8 @@ impl<'a> Reader<'a> {
         Ok(Self {
             system,
             nodes,
-            interned: HashMap::new(),
-            names: HashMap::new(),
+            interned: HashMap::default(),
+            names: HashMap::default(),
         })
     }
 
@@ -121,7 +120,7 @@ impl<'a> Reader<'a> {
     /// Each fact as in `vote(b, 1, a)`.
     pub(super) fn facts(&self, facts: &[Atom]) -> Vec<String> {
         // A broadcast says the same to each receiver.
-        let mut seen = HashSet::new();
+        let mut seen = HashSet::default();
         let facts = facts
             .iter()
             .filter(|fact| seen.insert((fact.symbol, &fact.values)));
@@ -288,7 +287,7 @@ impl<'a> Reader<'a> {
                 )),
             })
             .collect::<Result<_, _>>()?;
-        let mut results = HashMap::new();
+        let mut results = HashMap::default();
         for (result, arguments) in atoms.iter().filter_map(|atom| atom.values.split_last()) {
             if declared.is_function && *results.entry(arguments).or_insert(result) != result {
                 return Err(format!(

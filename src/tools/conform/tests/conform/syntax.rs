@@ -57,6 +57,20 @@ fn another_spelling_is_the_same_field_or_type() {
 }
 
 #[test]
+fn an_event_in_another_form_is_never_taken_for_plain_text() {
+    let with = |line: &str| raft(commands("1", "1") + line + "\n");
+    for line in [
+        r#"12:00 INFO {"type": "Apply", "index": 1, "command": 2}"#,
+        r#"12:00 INFO {"node": "a", "event": "apply", "index": 1, "command": 2}"#,
+        r#"12:00 {"log": "{\"node\": \"a\", \"type\": \"Apply\"}"}"#,
+    ] {
+        with(line).is(INCONCLUSIVE, &["outermost object"]);
+    }
+    with(r#"12:00 INFO {"msg": "start", "term": 1}"#).is(PASS, &[]);
+    raft(commands("1", "1").replace("\"entries\"", "\"ents\"")).is(ERROR, &["another name"]);
+}
+
+#[test]
 fn a_pass_lists_what_the_log_leaves_out() {
     for (written, instead, phrase) in [
         (
