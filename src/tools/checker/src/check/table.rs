@@ -271,7 +271,13 @@ impl IsCheck for Breaks {}
 impl<W: Into<DynModel> + 'static, K> Row<'_, W, K> {
     /// Changes the model of this row alone, with any methods of
     /// [`ClusterModel`](crate::model::ClusterModel).
-    pub fn with(mut self, change: impl Fn(W) -> W + Send + Sync + 'static) -> Self {
+    pub fn with(self, change: impl Fn(W) -> W + Send + Sync + 'static) -> Self {
+        self.with_boxed(Box::new(change))
+    }
+
+    /// This is compiled once for each table, and not for each of its rows.
+    #[inline(never)]
+    fn with_boxed(mut self, change: Box<dyn Fn(W) -> W + Send + Sync>) -> Self {
         self.pending = self.pending.take().map(|(entry, make)| {
             let changed: MakeEither<W> = Arc::new(move |seeding| change(make(seeding)));
             (entry, changed)

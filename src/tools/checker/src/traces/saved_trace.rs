@@ -115,11 +115,13 @@ impl fmt::Display for Replayed {
                     f.write_str(" It fails in the fair schedule that follows those steps.")?;
                 }
             }
-            Ending::Passes if self.steps.model.is_playground() => f.write_str(
-                "The run passes: its steps violate nothing. A played run is judged by safety alone.",
-            )?,
             Ending::Passes => f.write_str("The run passes: its steps violate nothing.")?,
-            Ending::Differs { .. } => f.write_str("The run differs, and violates nothing so far.")?,
+            Ending::Differs { .. } => {
+                f.write_str("The run differs, and violates nothing so far.")?
+            }
+        }
+        if self.ending == Ending::Passes && self.steps.model.is_playground() {
+            f.write_str(" A played run is judged by safety alone.")?;
         }
         if let Some(obstacle) = &self.obstacle {
             write!(f, " {obstacle}")?;
