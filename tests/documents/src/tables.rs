@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use quorate_checker::check::{Check, Depth, Expected, Size, Suite};
 use quorate_checker::engine::Subsumed;
 use quorate_checker::tooling::record::Run;
-use quorate_checker::tooling::{DynModel, size_in_words};
+use quorate_checker::tooling::size_in_words;
 use quorate_workspace_tests::registry::partitions::{Asked, asked_models, exception};
 use quorate_workspace_tests::registry::raft_features::{Situation, situations};
 
@@ -122,24 +122,23 @@ fn is_run_of(run: &Run, protocol: &Suite, check: &Check) -> bool {
 /// The deep checks: those with a recorded run, with its figures, and the others, without any.
 pub(super) fn deep(registry: &[Suite], runs: &[Run]) -> String {
     let mut recorded = String::from(
-        "| check | | verdict | searched | seconds | workers | commit | date |\n\
-         |---|---|---|---:|---:|---:|---|---|\n",
+        "| check | | verdict | searched | seconds | workers | commit |\n\
+         |---|---|---|---:|---:|---:|---|\n",
     );
     let mut unrecorded = String::new();
     for protocol in registry {
         for check in protocol.checks().filter(|check| check.depth == Depth::Deep) {
-            let bounds = bounds(&check.model());
-            let head = format!("`{}/{}` | {bounds}", protocol.name, check.name());
+            let summary = check.summary().replace('|', "\\|");
+            let head = format!("`{}/{}` | {summary}", protocol.name, check.name());
             let _ = match runs.iter().find(|run| is_run_of(run, protocol, check)) {
                 Some(run) => writeln!(
                     recorded,
-                    "| {head} | {} | {} | {:.0} | {} | {} | {} |",
+                    "| {head} | {} | {} | {:.0} | {} | {} |",
                     run.verdict,
                     size_in_words(size_of_run(run)),
                     run.seconds,
                     run.workers,
-                    run.commit,
-                    run.date
+                    run.commit
                 ),
                 None => writeln!(unrecorded, "| {head} |"),
             };
@@ -150,10 +149,4 @@ pub(super) fn deep(registry: &[Suite], runs: &[Run]) -> String {
         recorded += &format!("| check | |\n|---|---|\n{unrecorded}");
     }
     recorded
-}
-
-/// The summary of a model, and below it all its bounds, as one cell of a table.
-fn bounds(model: &DynModel) -> String {
-    let bounds = model.bounds().join("; ").replace('|', "\\|");
-    format!("{}<br>*Bounds:* {bounds}", model.summary())
 }
