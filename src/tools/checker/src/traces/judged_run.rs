@@ -49,7 +49,8 @@ pub(crate) struct Position {
 pub(crate) struct Verdict {
     name: &'static str,
     is_safety: bool,
-    verdict: Finding,
+    #[serde(rename = "verdict")]
+    finding: Finding,
 }
 
 #[derive(Clone, Copy, Serialize)]
@@ -181,7 +182,7 @@ impl JudgedRun {
         later.extend(expected);
         later.extend(self.known.filter(|_| steps == self.positions.len()));
         let judge = |property: &DynProperty| {
-            let verdict = match property.kind {
+            let finding = match property.kind {
                 _ if broken.contains(&property.name) => Finding::Violated,
                 _ if later.contains(&property.name) => Finding::Later,
                 Kind::Always => Finding::Holds,
@@ -193,7 +194,7 @@ impl JudgedRun {
             Some(Verdict {
                 name: property.name,
                 is_safety: property.kind == Kind::Always,
-                verdict,
+                finding,
             })
         };
         self.properties().filter_map(judge).collect()

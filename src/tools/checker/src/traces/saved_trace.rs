@@ -117,7 +117,7 @@ impl fmt::Display for Replayed {
             }
             Ending::Passes => f.write_str("The run passes: its steps violate nothing.")?,
             Ending::Differs { .. } => {
-                f.write_str("The run differs, and violates nothing so far.")?
+                f.write_str("The run differs, and violates nothing so far.")?;
             }
         }
         if self.ending == Ending::Passes && self.steps.model.is_playground() {

@@ -95,9 +95,9 @@ impl Offer {
 
 /// The actions that a reader may take, except forgeries.
 pub(super) fn moves(run: &Run) -> Vec<Action> {
-    run.possible(|action| match action {
-        Action::Fire { .. } if run.model().is_timed() => false,
-        action => matches!(action, Action::Deliver(_)) || choice(run, action).is_some(),
+    run.possible(|action| {
+        let is_early = run.model().is_timed() && matches!(action, Action::Fire { .. });
+        !is_early && (matches!(action, Action::Deliver(_)) || choice(run, action).is_some())
     })
 }
 
