@@ -4,8 +4,8 @@ use std::fmt;
 
 use quorate_machine::NodeId;
 
-use super::claims::{Commit, Election, Mark};
-use super::run::{Command, Place, Position, Source, Term};
+use super::claims::{Commit, Election};
+use super::run::{Command, Mark, Place, Position, Source, Term};
 
 /// A rule of Raft. It prints as a sentence, with the section of the paper.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -10,25 +10,11 @@ use quorate_machine::{NodeId, NodeSet};
 
 use super::leaders::Leaders;
 use super::rejections::{self, Confirming};
-use super::run::{Body, Command, Disk, Event, Message, Place, Run, Source, Term, Voters, slot};
+use super::run::{
+    Body, Command, Disk, Event, Mark, Message, Place, Run, Source, Term, Voters, slot,
+};
 use super::state_machine::StateMachine;
 use super::traffic::{Excuse, Traffic};
-
-/// An index, and the line from which a node has it. Index 0 has no line.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Mark {
-    pub(super) index: u64,
-    pub(super) place: Option<Place>,
-}
-
-impl Mark {
-    fn raise(&mut self, index: u64, place: Place) {
-        if self.index < index {
-            self.index = index;
-            self.place = Some(place);
-        }
-    }
-}
 
 /// A claim of a voter or a follower. `heard` is the latest term from whose leader the node may have
 /// received something, and so have dropped entries.

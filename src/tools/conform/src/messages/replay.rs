@@ -11,10 +11,10 @@ use quorate_machine::NodeId;
 use quorate_prover::conformance::FalseGuard;
 
 use super::breach::{Breach, Kept, Rule};
-use super::claims::{Apply, Claim, Claims, Commit, Count, Election, Mark, TermClaims};
+use super::claims::{Apply, Claim, Claims, Commit, Count, Election, TermClaims};
 use super::leaders::{Leaders, Request};
 use super::logs::Logs;
-use super::run::{Command, Disk, Place, Position, Run, Source, Term, slot};
+use super::run::{Command, Disk, Mark, Place, Position, Run, Source, Term, slot};
 use super::steps::{REFEREE, Steps, step};
 use super::traffic::{Excuse, Traffic};
 

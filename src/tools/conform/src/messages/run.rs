@@ -19,6 +19,22 @@ pub(super) struct Place {
     pub(super) line: u64,
 }
 
+/// An index, and the line from which a node has it. Index 0 has no line.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Mark {
+    pub(super) index: u64,
+    pub(super) place: Option<Place>,
+}
+
+impl Mark {
+    pub(super) fn raise(&mut self, index: u64, place: Place) {
+        if self.index < index {
+            self.index = index;
+            self.place = Some(place);
+        }
+    }
+}
+
 /// A term. It is kept as one more than the log says, because some libraries bootstrap with entries
 /// of term 0, whereas the specification reserves that term for the empty log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]

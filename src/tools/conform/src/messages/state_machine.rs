@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::claims::Mark;
-use super::run::Place;
+use super::run::{Mark, Place};
 
 /// The positions at which a node's state machine may stand.
 #[derive(Default)]

@@ -3,8 +3,8 @@
 use quorate_machine::{NodeId, NodeSet};
 
 use super::breach::{Breach, Kept};
-use super::claims::{Commit, Count, Election, Mark};
-use super::run::{Command, Gap, Place, Position, Run, Term, Voters};
+use super::claims::{Commit, Count, Election};
+use super::run::{Command, Gap, Mark, Place, Position, Run, Term, Voters};
 use super::traffic::Excuse;
 use crate::formatting::enumeration;
 
