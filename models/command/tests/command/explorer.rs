@@ -127,11 +127,7 @@ fn stored_traces_show_their_violation_and_nothing_blank_in_a_browser() {
     let stride = if std::env::var_os("DEEP").is_some() {
         1
     } else {
-        let one_in = std::env::var("SAMPLE_ONE_IN").ok();
-        20 * one_in
-            .and_then(|text| text.parse().ok())
-            .unwrap_or(1)
-            .max(1)
+        20 * usize::from(quorate_models::sample_one_in())
     };
     let mut browser = Browser::start();
     let traces = files(format!("{ROOT}/tests/traces").as_ref(), "txt");
