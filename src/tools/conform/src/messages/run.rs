@@ -19,7 +19,8 @@ pub(super) struct Place {
     pub(super) line: u64,
 }
 
-/// An index, and the line from which a node has it. Index 0 has no line.
+/// An index of the Raft log that a node has reached, such as its commit index, with the line of the
+/// input that shows this. A mark that is still at index 0 has no such line.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Mark {
     pub(super) index: u64,
