@@ -167,10 +167,16 @@ class Examples(Place):
     def depend(self, line, terminals):
         manifest = self.folder / "Cargo.toml"
         manifest.write_text(DEPENDENCY.sub(lambda _: line, read(manifest)), encoding="utf-8")
-        # A program that these features do not build must not be left from an earlier page.
+        # A program that was built with other features must not be left.
         for name in example_programs():
             (self.programs / name).unlink(missing_ok=True)
-        self.run(Command(0, "cargo build"), terminals)
+
+    def run(self, command, terminals):
+        # To build all programs for each set of features would take minutes.
+        name = command.program
+        if name in example_programs() and not (self.programs / name).exists():
+            super().run(Command(0, f"cargo build --bin {name}"), terminals)
+        return super().run(command, terminals)
 
 
 def cpu_seconds():

@@ -76,7 +76,9 @@ build() {
 }
 
 run_tests() {
-    WITHOUT_DEPLOY=$folder/without-deploy cargo test --features all-tests -- --include-ignored
+    # The tutorial runs the programs' own tests.
+    WITHOUT_DEPLOY=$folder/without-deploy \
+        cargo test --features all-tests --test '*' -- --include-ignored
     "$root/tests/pages/run.py" copy .
 }
 
