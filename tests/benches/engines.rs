@@ -23,10 +23,6 @@ use stateright::{Checker, Model};
 
 use timing::{arguments, cpu_seconds};
 
-/// The allocator of `cargo model`.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 /// Searches a model of a protocol, and returns its number of states.
 type Search = fn(&str, &Check) -> usize;
 

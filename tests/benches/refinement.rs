@@ -17,10 +17,6 @@ use quorate_checker::refinement::REFINES;
 
 use timing::{arguments, cpu_seconds};
 
-/// The allocator of `cargo model`.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 /// Searches a model for violations of safety. Returns the number of states, and the seconds.
 fn measure(check: &Check, refines: bool) -> (usize, f64) {
     let model = check.model();

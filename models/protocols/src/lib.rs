@@ -44,6 +44,12 @@ use membership::{failure_detector, lease, singleton, split_brain, swim};
 use storage::{causal, database, gossip, merkle_sync, quorum_register, rebalance};
 use values::{clock, merkle};
 
+/// The allocator of every program that has these models. A search spends a tenth of its time
+/// allocating and freeing small values. The allocator's wrappers are compiled where it is declared,
+/// and this crate is optimised, whereas most of those programs are not.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// The number of states in which a test audits the reductions of a model, unless `DEEP` is set.
 pub const AUDITED_STATES: usize = 20_000;
 

@@ -47,10 +47,6 @@ mod transaction_commit;
 mod two_phase_commit;
 mod vsr;
 
-/// The allocator of `cargo model`. Searches make and drop many small values.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 /// The names that most tests need.
 mod prelude {
     pub(crate) use proptest::{collection::vec, option, prelude::*};

@@ -68,10 +68,6 @@ use similar::TextDiff;
 
 use progress::trial;
 
-/// The allocator of `cargo model`. Searches make and drop many small values.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 fn main() -> ExitCode {
     trace::set_program("cargo model");
     let arguments = Arguments::from_args();

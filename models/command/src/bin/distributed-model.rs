@@ -8,10 +8,6 @@ use quorate_models::storage::quorum_register;
 use quorate_papers_models::counts::Table;
 use quorate_papers_models::raft_paper;
 
-/// The allocator of `cargo model`. Searches make and drop many small values.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 /// One check for each way in which states are found and told apart, and some seeded bugs.
 fn small() -> Suite {
     let mut protocol = Table::stored().pin(quorum_register::protocol());

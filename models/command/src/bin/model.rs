@@ -9,10 +9,6 @@ use quorate_checker::cli::{Extras, with_simulations};
 use quorate_models::ROOT;
 use quorate_prover::cli::Prove;
 
-/// A fast allocator. A search spends a tenth of its time allocating and freeing small values.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 fn main() -> ExitCode {
     quorate_checker::trace::set_program("cargo model");
     quorate_distributed_search::install();

@@ -17,10 +17,6 @@ use libtest_mimic::{Arguments, Trial};
 use quorate_checker::check::Depth;
 use quorate_models::AUDITED_STATES;
 
-/// The allocator of `cargo model`. Searches make and drop many small values.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 fn main() -> ExitCode {
     let arguments = Arguments::from_args();
     let mut registry = quorate_models::registry();

@@ -10,7 +10,3 @@ mod reductions;
 mod simulation;
 mod subsumption;
 mod symmetry;
-
-/// The allocator of `cargo model`. Searches make and drop many small values.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
