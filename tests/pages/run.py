@@ -92,16 +92,18 @@ def stage_that_runs(command):
     return next((name for name, script in scripts.items() if line.search(script)), None)
 
 
-def is_slow(command):
-    return command.is_marked_slow or bool(COMPILES.search(command.text))
+def is_slow(page, command):
+    # The copy of the examples has been built, so to compile there takes only seconds.
+    compiles_quorate = page.place == "checkout" and COMPILES.search(command.text)
+    return command.is_marked_slow or bool(compiles_quorate)
 
 
 def reason_to_skip(page, command, runs_slow):
     if command.exemption:
         return f"NOT RUN: {command.exemption.strip()}"
-    if is_slow(command) and page.place == "checkout" and (stage := stage_that_runs(command)):
+    if is_slow(page, command) and page.place == "checkout" and (stage := stage_that_runs(command)):
         return f"left to the stage `{stage}`"
-    if is_slow(command) and not runs_slow:
+    if is_slow(page, command) and not runs_slow:
         return "slow"
     return None
 
@@ -250,19 +252,20 @@ def parse_arguments():
     modes.add_parser("list", help="lists all commands, and where each is run")
     checkout = modes.add_parser("checkout", help="runs the pages that need only a clone")
     checkout.add_argument("quorate", type=path, help="the program `quorate`, beside `conform`")
-    checkout.add_argument("--slow", action="store_true", help="runs the slow commands too")
     copy = modes.add_parser("copy", help="runs the pages that need a copy of the examples")
     copy.add_argument("folder", type=path, help="a copy of the examples that cargo can build")
+    for mode in [checkout, copy]:
+        mode.add_argument("--slow", action="store_true", help="runs the slow commands too")
     return parser.parse_args()
 
 
 def print_list(pages):
-    stages = {"checkout": ("pages", "slow-pages"), "examples": ("examples", "examples")}
+    stages = {"checkout": ("pages", "slow-pages"), "examples": ("examples", "example-tests")}
     for page in pages:
         print(page.name)
         usual, rare = stages[page.place]
         for command in page.commands:
-            stage = rare if is_slow(command) else usual
+            stage = rare if is_slow(page, command) else usual
             where = reason_to_skip(page, command, runs_slow=True) or stage
             print(f"{command.line:>5}  {command.text}: {where}")
 
@@ -276,9 +279,8 @@ def main():
     pages = [page for page in pages if page.place == wanted]
     if not pages:
         sys.exit("No such page has a command. `list` shows the pages.")
-    runs_slow = arguments.mode == "copy" or arguments.mode == "checkout" and arguments.slow
     # `cargo install` and a first build need the real network.
-    if not runs_slow:
+    if arguments.mode == "checkout" and not arguments.slow:
         take_a_network_of_its_own()
     # An exit by an exception also ends the commands that are running.
     for number in [signal.SIGHUP, signal.SIGINT, signal.SIGTERM]:
@@ -289,7 +291,7 @@ def main():
             place = Checkout(Path(scratch), arguments.quorate)
         else:
             place = Examples(arguments.folder)
-        reader = Reader(place, runs_slow)
+        reader = Reader(place, arguments.slow)
         for page in pages:
             print(page.name)
             reader.follow(page)

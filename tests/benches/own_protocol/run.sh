@@ -2,7 +2,8 @@
 # Builds and tests src/examples as an outsider would: in an empty folder, against the packaged
 # crates. Prints the costs.
 #
-#   run.sh            builds and tests in a temporary folder
+#   run.sh            builds in a temporary folder, and follows the tutorial there
+#   run.sh --tests    also runs the examples' own tests, and the tutorial's slow commands
 #   run.sh --compare  also measures quorate's own search, and the same lock server with stateright
 #                     alone, as a `Model` and as actors
 set -euo pipefail
@@ -64,11 +65,6 @@ build() {
     fi
     cp "$root/src/examples/src/bin/lock.rs" src/bin
 
-    # The tests get both variants of two programs. Only these two are compiled twice.
-    cargo build -q --bin chain --bin lock
-    mkdir ../without-deploy
-    cp ../target/debug/{chain,lock} ../without-deploy
-
     measure "quorate: adding the feature proofs" cargo build -q --bin election --features quorate/proofs
     sed -i.old 's/\["checker"\]/["checker", "deploy"]/' Cargo.toml
     measure "quorate: adding the feature deploy" cargo build -q --bin lock
@@ -76,10 +72,13 @@ build() {
 }
 
 run_tests() {
-    # The tutorial runs the programs' own tests.
+    # The tests get both variants of two programs.
+    cargo build -q --bin chain --bin lock
+    mkdir ../without-deploy
+    cp ../target/debug/{chain,lock} ../without-deploy
+    # The tutorial runs the programs' unit tests.
     WITHOUT_DEPLOY=$folder/without-deploy \
         cargo test --features all-tests --test '*' -- --include-ignored
-    "$root/tests/pages/run.py" copy .
 }
 
 compare() {
@@ -103,15 +102,20 @@ compare() {
 
 mode=${1-}
 case $mode in
-"" | --compare)
+"" | --tests | --compare)
     folder=$(mktemp -d)
     trap 'rm -rf "$folder"' EXIT
     build
-    run_tests
+    if [[ $mode == --tests ]]; then
+        run_tests
+        "$root/tests/pages/run.py" copy . --slow
+    else
+        "$root/tests/pages/run.py" copy .
+    fi
     if is_comparing; then compare; fi
     ;;
 *)
-    echo "usage: run.sh [--compare]" >&2
+    echo "usage: run.sh [--tests | --compare]" >&2
     exit 2
     ;;
 esac
