@@ -17,6 +17,11 @@ jobs:
   gates:
     runs-on: ubuntu-latest
     timeout-minutes: 180
+    strategy:
+      fail-fast: false
+      matrix:
+        # The first job runs the usual stages.
+        stages: ["", "oracles example-tests"]
     container:
       # The script installs Debian's packages as root.
       image: rust:1-bookworm
@@ -32,4 +37,4 @@ jobs:
       - uses: actions/setup-node@v7
         with:
           node-version: 26
-      - run: .ci/run
+      - run: .ci/run ${{ matrix.stages }}

@@ -54,7 +54,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 pub const AUDITED_STATES: usize = 20_000;
 
 /// The value of `SAMPLE_ONE_IN`, or 1. The slow tests that compare the checker with simpler
-/// searches then take only one in so many of their random models, or of the models of the registry.
+/// searches, or that open pages in a browser, then take only one in so many of their cases.
 pub fn sample_one_in() -> u16 {
     std::env::var("SAMPLE_ONE_IN")
         .ok()

@@ -22,15 +22,13 @@ const STATES_MAX: usize = 150_000;
 
 pub(super) fn tests(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
     let mut tests = Vec::new();
-    let one_in = usize::from(quorate_models::sample_one_in());
     for (at, protocol) in registry.iter().enumerate() {
         for (place, check) in protocol.models.iter().enumerate() {
-            let is_long = !is_among_smallest(check);
-            if check.depth == Depth::Default && (!is_long || place.is_multiple_of(one_in)) {
+            if check.depth == Depth::Default {
                 let name = format!("{}::{}{PLAIN}", protocol.name, check.name());
                 let shared = Arc::clone(registry);
                 let test = trial(name, move || compare(&shared[at].models[place]));
-                tests.push(long_if(is_long, test));
+                tests.push(long_if(!is_among_smallest(check), test));
             }
         }
     }
