@@ -1,7 +1,7 @@
 //! The checks of specifications: each is proved, the models of its protocols refine it, each of
 //! its actions is taken, and seeded bugs leave it.
 //!
-//! `.ci/run proofs` also removes each guard, and has z3 confirm each obligation.
+//! `.ci/run proofs` also removes each guard, and `.ci/run oracles` has z3 confirm each obligation.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
