@@ -53,16 +53,6 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// The number of states in which a test audits the reductions of a model, unless `DEEP` is set.
 pub const AUDITED_STATES: usize = 20_000;
 
-/// The value of `SAMPLE_ONE_IN`, or 1. The slow tests that compare the checker with simpler
-/// searches, or that open pages in a browser, then take only one in so many of their cases.
-pub fn sample_one_in() -> u16 {
-    std::env::var("SAMPLE_ONE_IN")
-        .ok()
-        .and_then(|count| count.parse().ok())
-        .unwrap_or(1)
-        .max(1)
-}
-
 /// Writes the gallery into `out`: a site that shows the protocols in `registry`, their stored
 /// counterexamples, and the comparison of split-brain resolvers.
 ///

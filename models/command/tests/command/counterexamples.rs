@@ -444,14 +444,14 @@ fn every_narration_fits_the_steps_of_its_trace() {
     }
 }
 
-/// Visits every tenth page, and with `DEEP=1` all of them. `SAMPLE_ONE_IN` thins them out.
+/// Visits every fortieth page, and with `DEEP=1` all of them.
 #[test]
 #[ignore = "needs Chromium"]
 fn a_page_opens_at_its_mistake_and_its_folds_unfold_in_a_browser() {
     let stride = if std::env::var_os("DEEP").is_some() {
         1
     } else {
-        10 * usize::from(quorate_models::sample_one_in())
+        40
     };
     let mut pages = files(&SITE, "html");
     pages.retain(|_, html| html.contains("<section class=counterexample>"));

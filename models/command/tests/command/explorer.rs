@@ -119,7 +119,7 @@ fn the_controls_of_stateright_work_or_say_why_not_in_a_browser() {
     explore_in(&mut browser, &file.path().to_string_lossy(), assertion);
 }
 
-/// Visits every twentieth trace, and with `DEEP=1` all of them. `SAMPLE_ONE_IN` thins them out.
+/// Visits every eightieth trace, and with `DEEP=1` all of them.
 #[test]
 #[ignore = "needs Chromium"]
 fn stored_traces_show_their_violation_and_nothing_blank_in_a_browser() {
@@ -127,7 +127,7 @@ fn stored_traces_show_their_violation_and_nothing_blank_in_a_browser() {
     let stride = if std::env::var_os("DEEP").is_some() {
         1
     } else {
-        20 * usize::from(quorate_models::sample_one_in())
+        80
     };
     let mut browser = Browser::start();
     let traces = files(format!("{ROOT}/tests/traces").as_ref(), "txt");

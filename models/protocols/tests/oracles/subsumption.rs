@@ -86,8 +86,6 @@ pub(super) fn tests(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
             }));
         }
     }
-    let step = quorate_models::sample_one_in().into();
-    let mut tests: Vec<Trial> = tests.into_iter().step_by(step).collect();
     let stale: Vec<&str> = costly_bugs.into_iter().chain(obstacles).collect();
     tests.push(Trial::test("subsumption::listed checks exist", move || {
         assert!(stale.is_empty(), "remove {stale:?} from the lists");

@@ -236,7 +236,6 @@ pub(crate) fn plan() -> impl Strategy<Value = Plan> {
 /// `prop_assume!` if brute force finds it too large. Such a model does not count as a case, and the
 /// test fails if it discards several times as many models as it has to compare.
 pub(crate) fn comparing(cases: u32) -> ProptestConfig {
-    let cases = cases.div_ceil(quorate_models::sample_one_in().into());
     ProptestConfig {
         cases,
         max_global_rejects: 3 * cases,
