@@ -149,7 +149,7 @@ fn violated_model() -> DynModel {
 }
 
 #[test]
-fn both_searches_agree_on_a_real_protocol() {
+fn both_searches_and_the_plain_definition_agree_on_a_real_protocol() {
     let mut own_search = Settings::default();
     own_search.options.engine = OWN_SEARCH;
     let protocol = Table::stored().pin(quorum_register::protocol());
@@ -171,21 +171,12 @@ fn both_searches_agree_on_a_real_protocol() {
         assert_eq!(theirs.verdict, ours.verdict, "{name}");
         assert_eq!(theirs.trace, ours.trace, "{name}");
         assert_eq!(ours.mismatch, None, "{name}");
-    }
-}
-
-#[test]
-#[ignore = "slow"]
-fn both_searches_agree_with_the_plain_definition_on_a_real_protocol() {
-    let protocol = quorum_register::protocol();
-    // Whenever a seeded bug is caught, the plain definition replays its counterexample.
-    for (name, states_max) in [
-        ("two-replicas", usize::MAX),
-        ("clients-apart", usize::MAX),
-        ("disjoint-quorums", 20_000),
-        ("no-retries", 20_000),
-    ] {
-        let check = protocol.check(name).expect("a check of the register");
+        // The plain definition has replayed the counterexample of a seeded bug.
+        let states_max = if ours.trace.is_some() {
+            20_000
+        } else {
+            usize::MAX
+        };
         compare(check.model().without_symmetry(), states_max).expect(name);
     }
 }
