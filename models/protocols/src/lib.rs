@@ -44,9 +44,9 @@ use membership::{failure_detector, lease, singleton, split_brain, swim};
 use storage::{causal, database, gossip, merkle_sync, quorum_register, rebalance};
 use values::{clock, merkle};
 
-/// The allocator of every program that has these models. A search spends a tenth of its time
-/// allocating and freeing small values. The allocator's wrappers are compiled where it is declared,
-/// and this crate is optimised, whereas most of those programs are not.
+/// The allocator of every program that links this crate. A search spends a tenth of its time
+/// allocating and freeing small values. It is declared here because this crate is optimised: in an
+/// unoptimised program, the calls that lead to the allocator would be slow too.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -170,8 +170,8 @@ fn compare(path: &Path, expected: &str) -> Result<(), Failed> {
 /// this ending, `.ci/run` leaves these searches to its stage `seeded-bugs`.
 const SEARCHED_AGAIN: &str = " searched again";
 
-/// The ending of the names of the tests in [`definitions`]. By this ending, `.ci/run` leaves the
-/// long ones to its stage `oracles`.
+/// The ending of the names of the tests in [`definitions`]. The scripts `long` and `oracles` in
+/// `.ci/stages` select tests by it, so change them together with it.
 const PLAIN: &str = " plain and compiled";
 
 /// The tests of one protocol. `searched` has the checks that a plain `cargo test` searches.
