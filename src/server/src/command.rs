@@ -6,7 +6,6 @@ mod member;
 mod serve;
 mod status;
 
-use std::io::{self, Write as _};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -15,6 +14,7 @@ use std::time::Duration;
 
 use clap::builder::PossibleValuesParser;
 use clap::{ArgMatches, Args, FromArgMatches as _, Subcommand};
+use quorate_text::output::{OutputError, notify, try_print};
 
 use crate::client::Client;
 use crate::config::{Config, Peer};
@@ -100,8 +100,7 @@ pub fn run(
             // The generator panics if it cannot write.
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut parser, program_name(), &mut script);
-            print(&String::from_utf8_lossy(&script));
-            Ok(())
+            print_result(&String::from_utf8_lossy(&script)).map_err(Failure::invalid)
         }
     };
     Some(outcome.map_or_else(|failure| fail(&failure), |()| ExitCode::SUCCESS))
@@ -116,13 +115,18 @@ pub fn fail(failure: &Failure) -> ExitCode {
     } else {
         ""
     };
-    let _ = writeln!(io::stderr(), "{}: {prefix}{reason}", program_name());
+    notify(format_args!("{}: {prefix}{reason}", program_name()));
     ExitCode::from(failure.status())
 }
 
-/// Prints a line. Unlike `println!`, this does not panic if the reader has gone.
+/// Prints a line of news or advice. A command that has taken effect does not fail for lack of it.
 fn print(line: &str) {
-    let _ = writeln!(io::stdout(), "{line}");
+    let _ = print_result(line);
+}
+
+/// Prints the line for which a command was run.
+fn print_result(line: &str) -> Result<(), OutputError> {
+    try_print(format_args!("{line}\n"))
 }
 
 /// The program as the user has typed it, for commands that the user is to run next.

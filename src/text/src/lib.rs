@@ -1,7 +1,9 @@
-//! Reads the text files that people save.
+//! Reads the text files that people save, and writes the [`output`] of commands.
 //!
 //! Some editors and shells put a byte order mark first, or write UTF-16. Neither shows on the
 //! screen, so neither may change what a file means.
+
+pub mod output;
 
 use std::path::Path;
 use std::{fs, io};

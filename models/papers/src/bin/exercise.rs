@@ -8,6 +8,8 @@ use clap::{Parser, ValueEnum};
 use quorate_checker::drawing::terminal::{WIDTH_MAX, fit};
 use quorate_checker::drawing::text::wrap;
 use quorate_papers_models::exercises::{Attempt, EXERCISES, Error};
+use quorate_text::outln;
+use quorate_text::output::{notify, print};
 
 /// The width to which questions and solutions are wrapped.
 const COLUMNS: usize = 80;
@@ -46,7 +48,7 @@ enum Step {
 
 fn main() -> ExitCode {
     run(Arguments::parse()).unwrap_or_else(|error| {
-        eprintln!("{}", fit(&format!("cargo exercise: {error}")));
+        notify(fit(&format!("cargo exercise: {error}")));
         ExitCode::from(2)
     })
 }
@@ -63,7 +65,7 @@ fn run(arguments: Arguments) -> Result<ExitCode, Error> {
         None => {
             ask(&attempt, arguments.reset)?;
             if has_own_folder {
-                println!("\nGive each of these commands the same `--folder`.");
+                outln!("\nGive each of these commands the same `--folder`.");
             }
         }
         Some(Step::Solution) => solve(&attempt),
@@ -94,12 +96,12 @@ fn default_folder() -> Result<PathBuf, Error> {
 }
 
 fn list() {
-    println!("In each exercise, the algorithm of a paper lacks one rule. The first are easiest.\n");
+    outln!("In each exercise, the algorithm of a paper lacks one rule. The first are easiest.\n");
     for (number, exercise) in (1..).zip(&EXERCISES) {
         let paper = exercise.paper.title;
-        println!("{number:>4}  {paper:<15}{}", exercise.title);
+        outln!("{number:>4}  {paper:<15}{}", exercise.title);
     }
-    println!("\nBegin with `cargo exercise 1`.");
+    outln!("\nBegin with `cargo exercise 1`.");
 }
 
 fn ask(attempt: &Attempt, resets: bool) -> Result<(), Error> {
@@ -111,23 +113,23 @@ fn ask(attempt: &Attempt, resets: bool) -> Result<(), Error> {
     let number = attempt.number;
     let exercise = attempt.exercise;
     let paper = exercise.paper;
-    println!("Exercise {number}. {}: {}\n", paper.title, exercise.title);
+    outln!("Exercise {number}. {}: {}\n", paper.title, exercise.title);
     print_wrapped(exercise.question);
-    println!("Which of these properties is violated, and in what run?");
+    outln!("Which of these properties is violated, and in what run?");
     for property in paper.properties {
-        println!("  - {property}");
+        outln!("  - {property}");
     }
-    println!("\nPredict first, and then check. Fix the code at the comment EXERCISE, in");
-    println!("  {}\n", place_to_edit(&file)?);
+    outln!("\nPredict first, and then check. Fix the code at the comment EXERCISE, in");
+    outln!("  {}\n", place_to_edit(&file)?);
     for (step, purpose) in [
         ("check", "prints a counterexample, until the code is fixed"),
         ("explore", "shows it in a browser"),
         ("solution", "prints the missing rule"),
     ] {
-        println!("  cargo exercise {number} {step:<10}# {purpose}");
+        outln!("  cargo exercise {number} {step:<10}# {purpose}");
     }
     if is_kept {
-        println!("\nYour copy is as you left it. `cargo exercise {number} --reset` replaces it.");
+        outln!("\nYour copy is as you left it. `cargo exercise {number} --reset` replaces it.");
     }
     Ok(())
 }
@@ -147,9 +149,9 @@ fn place_to_edit(file: &Path) -> Result<String, Error> {
 
 fn solve(attempt: &Attempt) {
     let exercise = attempt.exercise;
-    println!("Without the rule, {:?} is violated.\n", exercise.violates);
+    outln!("Without the rule, {:?} is violated.\n", exercise.violates);
     print_wrapped(exercise.solution);
-    print!("{}", exercise.patch.reversed());
+    print(exercise.patch.reversed());
 }
 
 /// Compiles the attempt, and runs it with these arguments. `examiner.rs` says what they mean.
@@ -165,5 +167,5 @@ fn examine(attempt: &Attempt, arguments: &[String]) -> Result<ExitCode, Error> {
 
 /// Prints a paragraph, and an empty line after it.
 fn print_wrapped(paragraph: &str) {
-    println!("{}", wrap("", "", paragraph, COLUMNS));
+    outln!("{}", wrap("", "", paragraph, COLUMNS));
 }

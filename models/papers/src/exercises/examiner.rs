@@ -12,6 +12,8 @@ use quorate_checker::error::CheckError;
 use quorate_checker::property::Kind;
 use quorate_checker::refinement::REFINES;
 use quorate_checker::tooling::{DynModel, thousands};
+use quorate_text::outln;
+use quorate_text::output::notify;
 
 /// The limit on the states of a search. Student code may have infinitely many, for example because
 /// it counts messages.
@@ -39,7 +41,10 @@ pub fn main(suite: &Suite, names: &[&str], keeps_obsolete: bool, lesson: &str) -
     let has_arguments = std::env::args_os().len() > 1;
     for name in names {
         let model = model(suite, name, keeps_obsolete);
-        eprintln!("Searching the model {name}: {}", model.summary());
+        notify(format_args!(
+            "Searching the model {name}: {}",
+            model.summary()
+        ));
         let reason = match examine(&model, lesson) {
             Ok(Finding::Holds) => continue,
             Ok(Finding::Violated(property)) => {
@@ -59,7 +64,7 @@ pub fn main(suite: &Suite, names: &[&str], keeps_obsolete: bool, lesson: &str) -
             }
             Err(error) => format!("the model cannot be searched with this code: {error}"),
         };
-        println!("\nNot fixed: {reason}.");
+        outln!("\nNot fixed: {reason}.");
         return ExitCode::FAILURE;
     }
     if has_arguments {
@@ -67,7 +72,7 @@ pub fn main(suite: &Suite, names: &[&str], keeps_obsolete: bool, lesson: &str) -
         let check = Check::holds_by_subsumption(move || first.clone());
         return cli::main(&alone(suite, check));
     }
-    println!("\nFixed: no run of these small models violates a property.");
+    outln!("\nFixed: no run of these small models violates a property.");
     ExitCode::SUCCESS
 }
 

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 
-use super::{Cluster, ConfigFile, RETRY_PAUSE, node_id, print, seconds};
+use super::{Cluster, ConfigFile, RETRY_PAUSE, node_id, print, print_result, seconds};
 use crate::failure::Failure;
 use crate::service::Service;
 
@@ -42,10 +42,9 @@ pub(super) struct Call {
 impl Call {
     pub(super) fn run(self, services: &[Service]) -> Result<(), Failure> {
         match self.call(services) {
-            Ok(reply) => {
-                print(&reply.unwrap_or_default());
-                Ok(())
-            }
+            // The other failures would tell a script that it may safely repeat the request.
+            Ok(reply) => print_result(&reply.unwrap_or_default())
+                .map_err(|error| Failure::Unknown(error.to_string())),
             Err(Failure::Failed(reply)) => {
                 print(&reply);
                 Err(Failure::Failed(

@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::{Map, Value};
 
-use super::{Cluster, ConfigFile, print};
+use super::{Cluster, ConfigFile, print_result};
 use crate::client::Client;
 use crate::config::Peer;
 use crate::failure::Failure;
@@ -67,12 +67,13 @@ impl ShowStatus {
             );
             rows.push(row);
         }
-        if self.json {
+        let text = if self.json {
             let objects: Value = rows.into_iter().map(Map::from_iter).collect();
-            print(&format!("{objects:#}"));
+            format!("{objects:#}")
         } else {
-            print(&table(&rows));
-        }
+            table(&rows)
+        };
+        print_result(&text).map_err(Failure::invalid)?;
         if errors.is_empty() {
             Ok(())
         } else {

@@ -3,7 +3,7 @@
 
 use std::error::Error;
 use std::fs::File;
-use std::io::{self, BufReader, Write};
+use std::io::{self, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -11,6 +11,7 @@ use clap::{Parser, ValueEnum};
 use quorate_conform::{Log, Verdict, messages, steps};
 use quorate_drawing::text::enumeration;
 use quorate_prover::Specification;
+use quorate_text::output::{notify, print};
 
 /// The exit status for a mistake in the arguments, the log or the specification.
 const ERROR: u8 = 2;
@@ -71,24 +72,20 @@ fn main() -> ExitCode {
         Ok(Some(Verdict::Violation)) => 1,
         Ok(Some(Verdict::Inconclusive)) => 3,
         Err(mistake) => {
-            eprintln!(
+            let mistake = mistake.to_string();
+            notify(format_args!(
                 "error: {}",
-                mistake.to_string().trim_start_matches("error: ")
-            );
+                mistake.trim_start_matches("error: ")
+            ));
             ERROR
         }
     })
 }
 
-/// Writes to standard output. If its reader has gone, the exit status still tells the verdict.
-fn print(text: &str) {
-    _ = io::stdout().write_all(text.as_bytes());
-}
-
 /// Runs the command, and returns the verdict if it has judged a log.
 fn run(arguments: Arguments) -> Result<Option<Verdict>, Box<dyn Error>> {
     let Some(name) = &arguments.specification else {
-        print(&match arguments.schema {
+        print(match arguments.schema {
             Some(Format::Messages) => messages::schema(),
             Some(Format::Steps) | None => steps::schema(),
         });
@@ -110,7 +107,7 @@ fn run(arguments: Arguments) -> Result<Option<Verdict>, Box<dyn Error>> {
     };
     let Some((first, others)) = logs.split_first_mut() else {
         print(if is_raft { RAFT_FORMATS } else { "" });
-        print(&steps::expected_symbols(specification)?);
+        print(steps::expected_symbols(specification)?);
         return Ok(None);
     };
     if is_raft && !steps::is_log_of_steps(first)? {
@@ -122,16 +119,16 @@ fn run(arguments: Arguments) -> Result<Option<Verdict>, Box<dyn Error>> {
             );
         }
         let summary = messages::judge(logs)?;
-        print(&summary.to_string());
+        print(&summary);
         return Ok(Some(summary.verdict()));
     }
     if !others.is_empty() {
         return Err("a log of steps has all nodes in one file, so give only one.".into());
     }
-    let verdict = steps::judge(specification, first, &options, print)?;
+    let verdict = steps::judge(specification, first, &options, |text| print(text))?;
     if built_in.is_none() && verdict == Verdict::Pass {
         let name = specification.name();
-        print(&format!(
+        print(format_args!(
             "Only the prover tells whether {name}.spec keeps its properties.\n"
         ));
     }

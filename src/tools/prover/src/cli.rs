@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use quorate_drawing::suggestions::{did_you_mean, nearest};
 use quorate_drawing::terminal::{Column, Table, WIDTH_MAX, fit};
+use quorate_text::output;
 
 use crate::finding::{Finding, Search, SearchOptions};
 use crate::prover::Effort;
@@ -116,7 +117,7 @@ impl Prove {
             // The reader has seen enough, as `head` does.
             Err(Error::Write(error)) if error.kind() == io::ErrorKind::BrokenPipe => 2,
             Err(error) => {
-                eprintln!("{}", fit_prose(&error.to_string()));
+                output::notify(fit_prose(&error.to_string()));
                 2
             }
         })
@@ -442,9 +443,9 @@ fn fit_prose(text: &str) -> String {
     lines.join("\n")
 }
 
-/// Prints a line on standard error. A line that cannot be written is no reason to stop a proof.
+/// Prints some lines on standard error, within the width of the terminal.
 fn notify(notice: &str) {
-    _ = writeln!(io::stderr(), "{}", fit(notice));
+    output::notify(fit(notice));
 }
 
 /// Adds lines to a proof. To append keeps whatever its author has written during the search.

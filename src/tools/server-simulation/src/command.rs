@@ -4,7 +4,6 @@ use std::env;
 use std::error::Error;
 use std::fmt::{Debug, Display};
 use std::hash::Hash;
-use std::io::{self, Write as _};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -174,16 +173,16 @@ fn report(error: &dyn Error, violation: Option<&Violation>) -> ExitCode {
 }
 
 fn verdict(violation: Option<&Violation>) -> ExitCode {
-    print(match violation {
-        None | Some(Violation::Undecided(_) | Violation::Restless(_)) => "INCONCLUSIVE",
-        Some(_) => "VIOLATION",
-    });
-    ExitCode::FAILURE
+    let (word, status) = match violation {
+        None | Some(Violation::Undecided(_) | Violation::Restless(_)) => ("INCONCLUSIVE", 3),
+        Some(_) => ("VIOLATION", 1),
+    };
+    print(word);
+    ExitCode::from(status)
 }
 
-/// Prints a line. Unlike `println!`, this does not panic if the reader has gone.
 fn print(line: impl Display) {
-    let _ = writeln!(io::stdout(), "{line}");
+    quorate_text::outln!("{line}");
 }
 
 /// The program as the user has typed it.

@@ -11,6 +11,7 @@ use quorate_checker::trace::replay;
 use quorate_papers::raft::{Command, Entry, Raft};
 use quorate_papers_models::raft_paper::figure_8::{PREFIX, states_of_prefix};
 use quorate_papers_models::raft_paper::properties::{Server, applied, leads};
+use quorate_text::outln;
 
 use crate::Outcome;
 
@@ -35,7 +36,7 @@ pub(crate) fn print(model: &DynModel, path: &[Action]) -> Outcome {
             print_row(&step_id(step), &sentence, cells);
         }
     }
-    println!(
+    outln!(
         "{:9}(* believes that it leads; t is the term of an entry; votes left out)\n",
         ""
     );
@@ -48,7 +49,7 @@ pub(crate) fn print(model: &DynModel, path: &[Action]) -> Outcome {
             ))
         })
         .collect();
-    println!(
+    outln!(
         "   VIOLATION: at log position 1, {}.",
         firsts.join(", but ")
     );
@@ -114,5 +115,5 @@ fn cell(server: &Server) -> String {
 
 fn print_row(step: &str, sentence: &str, cells: impl Iterator<Item = String>) {
     let cells: String = cells.map(|cell| format!("{cell:<12}")).collect();
-    println!("{step:>7}  {sentence:<36}{}", cells.trim_end());
+    outln!("{step:>7}  {sentence:<36}{}", cells.trim_end());
 }

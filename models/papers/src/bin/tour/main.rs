@@ -18,6 +18,7 @@ use quorate_papers_models::{
     ROOT, cap_store, epidemics_paper, paxos_paper, pbft_paper, raft_paper, strong_store,
 };
 use quorate_prover::cli::{BuiltIn, Prove};
+use quorate_text::output::notify;
 
 type Outcome<T = ()> = Result<T, Box<dyn Error>>;
 
@@ -43,7 +44,9 @@ fn main() -> ExitCode {
     if status == ExitCode::from(2)
         && let Some(name) = absent_protocol(&registry)
     {
-        eprintln!("The tour lacks `{name}`. Give the same arguments to `cargo model`.");
+        notify(format_args!(
+            "The tour lacks `{name}`. Give the same arguments to `cargo model`."
+        ));
     }
     status
 }

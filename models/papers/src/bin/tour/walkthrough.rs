@@ -13,6 +13,8 @@ use quorate_checker::trace::{replay, with_mistakes_early};
 use quorate_papers_models::raft_paper::properties::STATE_MACHINE_SAFETY;
 use quorate_papers_models::raft_paper::{self, SPECIFICATION, figure_8};
 use quorate_prover::Verdict;
+use quorate_text::outln;
+use quorate_text::output::notify;
 
 use crate::{Outcome, figure};
 
@@ -25,7 +27,7 @@ pub(crate) fn run() -> ExitCode {
     match tour() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("\nerror: {error}");
+            notify(format_args!("\nerror: {error}"));
             ExitCode::FAILURE
         }
     }
@@ -33,36 +35,36 @@ pub(crate) fn run() -> ExitCode {
 
 fn tour() -> Outcome {
     let suite = raft_paper::protocol();
-    println!("In Raft, servers elect a leader for each *term*, and copy its log of commands.");
+    outln!("In Raft, servers elect a leader for each *term*, and copy its log of commands.");
     prove()?;
     check(&suite)?;
     remove_a_rule(&suite)?;
-    println!();
-    println!("Try next:");
+    outln!();
+    outln!("Try next:");
     let stored = format!("tests/traces/{}/{BUG}.txt", suite.name);
-    println!("   cargo tour explore {stored}");
+    outln!("   cargo tour explore {stored}");
     for (command, purpose) in [
         ("cargo tour explore raft_paper", "play with Raft"),
         ("cargo tour trace paxos_paper own-value", "break Paxos"),
         ("cargo exercise", "find a missing rule"),
     ] {
-        println!("   {command:<44}# {purpose}");
+        outln!("   {command:<44}# {purpose}");
     }
     Ok(())
 }
 
 fn heading(title: &str, source: &str) {
-    println!("\n{title:<39}{source:>41}");
+    outln!("\n{title:<39}{source:>41}");
 }
 
 fn prove() -> Outcome {
     heading("1. Prove the specification", "models/specs/raft.spec");
-    println!("   Safety: no two servers ever apply different commands at the same log position.");
+    outln!("   Safety: no two servers ever apply different commands at the same log position.");
     let report = SPECIFICATION.prove_once()?;
     if report.verdict() != Verdict::Proved {
         return Err(report.to_string().into());
     }
-    println!(
+    outln!(
         "   {} for any number of servers, elections and commands, in {} parts.",
         report.verdict(),
         report.obligations
@@ -72,8 +74,8 @@ fn prove() -> Outcome {
 
 fn check(suite: &Suite) -> Outcome {
     heading("2. Check the code", "src/papers/src/raft.rs");
-    println!("   Try every order of events in small clusters, with lost and repeated messages.");
-    println!("   Safety must hold, and the specification must allow each step of the code.\n");
+    outln!("   Try every order of events in small clusters, with lost and repeated messages.");
+    outln!("   Safety must hold, and the specification must allow each step of the code.\n");
     print_row("", "states", "stateright");
     for name in MODELS {
         let model = find(suite, name)?.model().without_liveness();
@@ -94,24 +96,24 @@ fn check(suite: &Suite) -> Outcome {
 }
 
 fn print_row(cluster: &str, states: &str, verdict: &str) {
-    println!("   {cluster:<44}{states:>7}   {verdict}");
+    outln!("   {cluster:<44}{states:>7}   {verdict}");
 }
 
 fn remove_a_rule(suite: &Suite) -> Outcome {
     heading("3. Remove one rule", "Figure 8 of the Raft paper");
-    println!("   The rule: a leader counts the copies only of entries from its own term.");
+    outln!("   The rule: a leader counts the copies only of entries from its own term.");
     let bug = find(suite, BUG)?;
     let model = bug.model();
     let path = example(&model, STATE_MACHINE_SAFETY.name).ok_or("the bug does no harm")?;
     let path = with_mistakes_early(&model, path);
     let fixed = figure_8::PREFIX.len();
-    println!(
+    outln!(
         "   Without it, the last cluster fails after {fixed} fixed steps (p) and {} found ones:\n",
         path.len()
     );
     figure::print(&model, &path)?;
     let (step, reason) = first_refused(bug, &path).ok_or("the specification allows the bug")?;
-    println!("   The specification forbids step {step}: {reason}");
+    outln!("   The specification forbids step {step}: {reason}");
     Ok(())
 }
 
