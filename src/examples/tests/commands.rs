@@ -113,7 +113,7 @@ fn without_the_feature_deploy_its_commands_say_what_to_add() {
         lock.expect("--help", 0, command);
     }
     lock.expect("trace serve", 2, "no model or seeded bug called");
-    lock.expect("check", 0, "PASS 223,792");
+    lock.expect("check", 0, "holds in 223,792 states");
 }
 
 #[test]
@@ -175,7 +175,7 @@ fn ben_or_breaks_a_tie_when_served() {
 #[test]
 fn a_lease_that_never_expires_is_found_with_its_schedule() {
     let lock = Shell::new(LOCK);
-    lock.expect("check", 0, "PASS 223,792");
+    lock.expect("check", 0, "holds in 223,792 states");
     lock.expect("trace no-expirx", 2, "did you mean no-expiry");
 }
 
@@ -229,8 +229,8 @@ fn the_chain_serves_and_keeps_its_value_when_all_members_are_killed() {
 #[test]
 fn the_other_models_of_zyzzyva_are_exhausted() {
     let zyzzyva = Shell::new(ZYZZYVA);
-    zyzzyva.expect("check first-view", 0, "PASS 3,901");
-    zyzzyva.expect("check zyzzyva", 0, "PASS 743");
+    zyzzyva.expect("check first-view", 0, "holds in 3,901 states");
+    zyzzyva.expect("check zyzzyva", 0, "holds in 743 states");
 }
 
 #[test]
@@ -358,7 +358,7 @@ fn simulated_clusters_pass_and_catch_a_node_that_sends_before_it_flushes() {
             1,
             "lost durable state",
         );
-        program.expect("simulate-cluster --seeds 0", 1, "INCONCLUSIVE");
+        program.expect("simulate-cluster --seeds 0", 3, "INCONCLUSIVE");
     }
 }
 

@@ -11,17 +11,17 @@ use quorate_models::ROOT;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{between, model};
+use super::model;
 
 /// The standard output of a command that must have this exit status.
-fn printed(arguments: &str, status: i32) -> String {
+pub(super) fn printed(arguments: &str, status: i32) -> String {
     let output = model(arguments);
     assert_eq!(output.status.code(), Some(status), "{output:?}");
     String::from_utf8(output.stdout).unwrap()
 }
 
 /// The standard error of a command, without the wrapping of its lines.
-fn errors_of(output: &Output) -> String {
+pub(super) fn errors_of(output: &Output) -> String {
     with_single_spaces(&String::from_utf8_lossy(&output.stderr))
 }
 
@@ -65,17 +65,23 @@ fn a_wrong_name_gets_a_suggestion() {
 }
 
 /// The standard output of a command that must succeed, without the wrapping of its lines.
-fn words_of(arguments: &str) -> String {
+pub(super) fn words_of(arguments: &str) -> String {
     with_single_spaces(&printed(arguments, 0))
 }
 
 #[test]
 fn a_model_can_be_named_as_it_is_cited() {
     for (command, expected) in [
-        ("check cap_store/ap", "ap PASS 65"),
+        (
+            "check cap_store/ap",
+            "PASS cap_store/ap: every property holds in 65",
+        ),
         ("trace cap_store/ap --fault-free", "cap_store/ap"),
-        ("simulate cap_store/ap --seeds 1", "ap PASS (random runs)"),
-        ("list cap_store/ap", "ap 65"),
+        (
+            "simulate cap_store/ap --seeds 1",
+            "PASS (random runs) cap_store/ap",
+        ),
+        ("list cap_store/ap", "ap (65 states)"),
         ("audit cap_store/ap", "no rule is broken; rests on: "),
     ] {
         let words = words_of(command);
@@ -120,8 +126,8 @@ fn list_prints_properties_bounds_and_seeded_bugs() {
     let words = listed.split_whitespace().collect::<Vec<_>>().join(" ");
     for expected in [
         "Checked in 14 models. Violated by vote-forgotten, counts-old-votes.",
-        "elections (1,451 states) 3 nodes, 1 crash; terms = 2, heartbeats = true Bounds: 3 nodes \
-         and no client;",
+        "elections (1,451 states) 3 nodes, 1 crash; terms = 2, heartbeats = true - 3 nodes \
+         and no client -",
         "so a server votes again after a restart Violates \"Election Safety\" in 8 steps.",
     ] {
         assert!(words.contains(expected), "{expected}\n{listed}");
@@ -134,6 +140,15 @@ fn list_prints_properties_bounds_and_seeded_bugs() {
     let errors = errors_of(&output);
     assert!(errors.contains("did you mean raft_paper"), "{errors}");
     assert_eq!(output.status.code(), Some(2));
+}
+
+#[test]
+fn list_of_the_largest_protocol_fits_two_screens_and_names_every_seeded_bug() {
+    let listed = printed("list raft", 0);
+    assert!(listed.lines().count() <= 48, "{listed}");
+    let raft = quorate_models::consensus::raft::protocol();
+    assert!(raft.bugs.iter().all(|bug| listed.contains(&bug.name())));
+    assert!(words_of("list raft/late-vote").contains("Violates"));
 }
 
 #[test]
@@ -281,7 +296,7 @@ fn a_record_keeps_the_last_successful_run_of_each_model() {
     assert_eq!(check("pre-vote"), Some(0));
     assert_eq!(check("half-elects"), Some(0));
     assert_eq!(check("pre-vote"), Some(0));
-    assert_eq!(check("sessions --states 100"), Some(1));
+    assert_eq!(check("sessions --states 100"), Some(3));
     let runs = record::read(&file).unwrap();
     let names: Vec<&str> = runs.iter().map(|run| run.model.as_str()).collect();
     assert_eq!(names, ["half-elects", "pre-vote"]);
@@ -296,58 +311,13 @@ fn a_record_keeps_the_last_successful_run_of_each_model() {
 }
 
 #[test]
-fn a_verdict_names_what_it_rests_on() {
-    let printed = |arguments: &str| {
-        let output = model(&format!("check raft pre-vote {arguments}"));
-        assert!(output.status.success());
-        String::from_utf8(output.stdout).unwrap()
-    };
-    let brief = printed("--workers 1");
-    assert!(
-        with_single_spaces(&brief).contains("pre-vote PASS 872 2 "),
-        "{brief}"
-    );
-    assert!(
-        brief.contains("scenarios (") && !brief.contains("rests on"),
-        "{brief}"
-    );
-    let detailed = printed("--workers 1 --details");
-    assert!(detailed.contains("every property holds in all 872 states"));
-    assert!(detailed.contains("in one scenario: 2 nodes"));
-    assert!(detailed.contains("rests on: {n0, n1} are interchangeable"));
-}
-
-#[test]
-fn check_says_which_search_it_has_used_and_why() {
-    for (options, engine, reason) in [
-        ("", "stateright", None),
-        (" --workers 1", "stateright", None),
-        (" --workers 2 --engine stateright", "stateright", None),
-        (" --engine quorate", "quorate's own", Some("on request")),
-        (
-            " --workers 2",
-            "quorate's own",
-            Some("to share a model among threads"),
-        ),
-        (" --exact", "quorate's own", Some("to compare whole states")),
-    ] {
-        let words = words_of(&format!("check raft pre-vote --details{options}"));
-        let figures = format!("search: {engine}, 872 states");
-        assert!(words.contains(&figures), "{words}");
-        assert_eq!(words.contains("Searched by stateright."), reason.is_none());
-        let said = between(&words, "quorate's own search was used ", '.').next();
-        assert_eq!(said, reason, "{words}");
-    }
-}
-
-#[test]
 fn stateright_finds_a_bug_and_the_own_search_its_counterexample() {
     let folder = tempfile::tempdir().unwrap();
     let save = folder.path().display();
     let command = format!("check quorum_register no-write-back --save {save}");
     let words = words_of(&command);
-    let sentences = "Searched by stateright. quorate's own search was used to find a shortest \
-                     counterexample.";
+    let sentences = "quorate's own search was used to find a shortest counterexample";
+    assert!(words.contains("Search stateright"), "{words}");
     assert!(words.contains(sentences), "{words}");
     let json = printed(&format!("{command} --format json"), 0);
     let reports: Value = json.parse().unwrap();

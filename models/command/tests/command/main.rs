@@ -10,6 +10,7 @@ mod one_run;
 mod playground;
 mod recording;
 mod server;
+mod verdicts;
 mod without_state_views;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -13,7 +13,7 @@ pub mod network {
 // A model and its parts, with their types erased.
 pub use crate::faults::budget::Faults;
 pub use crate::models::builder::bounds::Assumption;
-pub use crate::models::describe_bounds::BoundsSummary;
+pub use crate::models::describe_bounds::{BoundsSummary, ShortBound};
 pub use crate::models::dyn_model::DynModel;
 pub use crate::nodes::input::NodeInput;
 pub use crate::nodes::node::{DynNode, Effect};

@@ -38,6 +38,7 @@ pub use crate::check::reduction_savings::{Count, Reductions};
 pub use crate::check::report::{Engine, Report};
 pub use crate::check::search::Settings;
 pub use crate::check::soundness::SoundnessCheck;
+pub(crate) use crate::check::specification::Refined;
 pub use crate::check::suite::{KinderNetwork, Suite};
 pub use crate::check::table::bounds::{Bounds, BoundsOf, call_of, nodes, numbered};
 pub use crate::check::table::bug::{After, Before, Booted, Bug, Handling};
@@ -151,6 +152,8 @@ pub struct Check {
     pub expected: Expected,
     /// Whether the check runs by default, or only with `--deep`.
     pub depth: Depth,
+    /// True if the check is [long](Self::long).
+    pub is_long: bool,
 }
 
 /// The pinned counts that a search must reproduce.
@@ -226,6 +229,17 @@ impl Check {
         }
     }
 
+    /// Marks the check as one that a quick run of the tests leaves out. quorate's own `cargo test`
+    /// leaves it to `cargo test -- --ignored`, and only replays the stored trace of a seeded bug.
+    /// The command `check` runs it like any other.
+    #[must_use]
+    pub fn long(self) -> Self {
+        Self {
+            is_long: true,
+            ..self
+        }
+    }
+
     /// Lets the playground open with this model. By default it takes the first one that is like a
     /// deployment: with three nodes or more, with clients, and on the default network.
     #[must_use]
@@ -259,6 +273,7 @@ impl Check {
             bug: None,
             expected,
             depth: Depth::Default,
+            is_long: false,
         }
     }
 

@@ -3,6 +3,7 @@
 //!
 //! This file passes each command to the module of the same name. `arguments.rs` defines the
 //! commands, and `selection.rs` finds the protocols and the checks that they name.
+#![warn(clippy::print_stdout, clippy::print_stderr)] // They panic if the disk is full.
 
 pub(crate) mod arguments;
 mod audit;
@@ -17,6 +18,7 @@ mod results;
 pub(crate) mod saved_traces;
 mod selection;
 mod simulate;
+mod totals;
 mod trace;
 mod verdict;
 
@@ -29,6 +31,7 @@ use clap::{ArgMatches, Args as _, FromArgMatches as _, Parser as _};
 use quorate_checker_core::tooling::{DynModel, guarded};
 use quorate_drawing::terminal::fit;
 use quorate_simulation::Simulated;
+use quorate_text::output::{notify, print};
 use signal_hook::consts::SIGPIPE;
 use signal_hook::flag;
 
@@ -49,7 +52,8 @@ use crate::traces::origin::{quoted, set_program};
 /// Runs the command line on these protocols.
 ///
 /// The exit code is 0 if every result is as expected, and 1 if some result is not. It is 2 if the
-/// arguments are bad, or if a mistake in a model or a protocol leaves a check without a verdict.
+/// arguments are bad, or if a mistake in a model or a protocol leaves a check without a verdict. It
+/// is 3 if nothing has failed, but some search is inconclusive.
 pub fn main(registry: &[Suite]) -> ExitCode {
     execute(registry, &parse(parser(registry)), Extras::default())
 }
@@ -76,7 +80,7 @@ pub fn parse(parser: clap::Command) -> ArgMatches {
         if !error.use_stderr() || wrapped == message {
             error.exit();
         }
-        eprint!("{wrapped}");
+        notify(wrapped.trim_end());
         std::process::exit(error.exit_code())
     })
 }
@@ -102,8 +106,7 @@ pub struct Extras<'a> {
 
 /// Runs the command that [`parser`] has parsed into `matches`. The default command is `check`.
 pub fn execute(registry: &[Suite], matches: &ArgMatches, extras: Extras<'_>) -> ExitCode {
-    // Rust ignores SIGPIPE, so `println!` would panic in `cargo model list | head`. End quietly
-    // instead when the reader closes the pipe.
+    // Rust ignores SIGPIPE, so `cargo model check | head` would search on after its reader has gone.
     let _ = flag::register_conditional_default(SIGPIPE, Arc::new(AtomicBool::new(true)));
     let check_all = || Command::Check(CheckArguments::parse_from([program()]));
     let done = guarded(|| {
@@ -159,7 +162,7 @@ fn run(registry: &[Suite], command: Command, extras: Extras<'_>) -> Result<ExitC
             .map(|()| ExitCode::SUCCESS)
             .map_err(|error| error.to_string()),
         Command::Schema => {
-            print!("{}", schema());
+            print(schema());
             Ok(ExitCode::SUCCESS)
         }
         Command::List {

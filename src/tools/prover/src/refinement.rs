@@ -357,7 +357,10 @@ impl<A: Abstraction> Oracle<A::Machine> for Refinement<A> {
         let Some(ledger) = &self.erased.ledger else {
             return Ok(Vec::new());
         };
+        // The ledger was opened only after the proof had succeeded.
+        let proof = self.erased.specification.prove_once().ok();
         Ok(vec![Conclusion {
+            size_limits: proof.and_then(crate::report::Report::size_limits),
             specification: self.specification().to_owned(),
             properties: ledger.applicable_properties(),
             unreached: ledger.conclude(&self.erased.specification.source)?,

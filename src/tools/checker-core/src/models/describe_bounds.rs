@@ -21,8 +21,8 @@ pub(crate) fn counted(count: usize, one: &str, several: &str) -> String {
     format!("{count} {}", if count == 1 { one } else { several })
 }
 
-/// The [bounds](DynModel::bounds) of a model as the cells of a table. The only part left out is the
-/// author's description of a fixed beginning.
+/// The short form of a model's [bounds](DynModel::bounds). It has each bound without which a reader
+/// would overrate a verdict.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BoundsSummary {
     /// True if the only node [simulates](crate::model::ClusterModel::simulates) a cluster. Its
@@ -36,27 +36,62 @@ pub struct BoundsSummary {
     pub requests: Option<usize>,
     /// A few words for each kind of fault of nodes and links, such as "2 crashes".
     pub faults: Vec<String>,
-    /// All other bounds, including the network. Each clause can be read without the others.
-    pub other: Vec<String>,
+    /// True if some of those faults are crashes.
+    pub has_crashes: bool,
+    /// The other bounds, including the network.
+    pub other: Vec<ShortBound>,
 }
 
-/// The form in which bounds are described.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Form {
-    /// Clauses that are read in their order.
-    Paragraph,
-    /// Short and independent clauses, so that a table can tell which of them its models share.
-    Table,
+/// One bound in a few words.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ShortBound {
+    /// A clause that can be read on its own, as in the cell of a table.
+    pub words: String,
+    /// If the bound takes runs or checks away from the cluster that the others describe, a phrase
+    /// that names what is left out.
+    pub left_out: Option<String>,
 }
 
-impl Form {
-    /// The clauses of a description by a model's author, in which semicolons separate the bounds.
-    fn clauses(self, words: &str) -> Vec<String> {
-        match self {
-            Self::Paragraph => vec![words.to_owned()],
-            Self::Table => words.split("; ").map(str::to_owned).collect(),
-        }
+impl From<String> for ShortBound {
+    fn from(words: String) -> Self {
+        let left_out = None;
+        Self { words, left_out }
     }
+}
+
+/// One bound, in its full form and in its short one.
+struct Clause {
+    full: String,
+    short: Option<ShortBound>,
+}
+
+impl Clause {
+    /// A bound that reads the same in both forms.
+    fn new(words: impl Into<String>) -> Self {
+        let full = words.into();
+        let short = Some(full.clone().into());
+        Self { full, short }
+    }
+
+    /// A bound that only the full form has.
+    fn detail(words: impl Into<String>) -> Self {
+        let full = words.into();
+        Self { full, short: None }
+    }
+
+    /// Gives the bound the two texts of a [`ShortBound`].
+    fn leaving_out(self, left_out: impl Into<String>, words: impl Into<String>) -> Self {
+        let short = Some(ShortBound {
+            words: words.into(),
+            left_out: Some(left_out.into()),
+        });
+        Self { short, ..self }
+    }
+}
+
+/// The bounds in a description by a model's author, who separates them by semicolons.
+fn split(words: &str) -> impl Iterator<Item = String> {
+    words.split("; ").map(str::to_owned)
 }
 
 impl DynModel {
@@ -65,25 +100,29 @@ impl DynModel {
     pub fn bounds(&self) -> Vec<String> {
         let mut bounds = match &self.bounds.simulated {
             Some(cluster) => vec![cluster.clone()],
-            None => vec![self.describe_size(), self.describe_faults()],
+            None => [vec![self.describe_size()], self.describe_faults()].concat(),
         };
-        bounds.extend(self.further_bounds(Form::Paragraph));
+        bounds.extend(self.further_bounds().into_iter().map(|bound| bound.full));
         bounds
     }
 
-    /// The same bounds as [`Self::bounds`], for a row of a table.
+    /// The short form of [`Self::bounds`].
     pub fn bounds_summary(&self) -> BoundsSummary {
         let mut summary = match &self.bounds.simulated {
             Some(cluster) => BoundsSummary {
                 simulates_cluster: true,
                 nodes: self.has_members().then(|| self.shown_len()),
-                other: vec![cluster.clone()],
+                other: vec![cluster.clone().into()],
                 ..BoundsSummary::default()
             },
             None => self.summarize_size_and_faults(),
         };
-        summary.other.extend(self.describe_network());
-        summary.other.extend(self.further_bounds(Form::Table));
+        let network = self.describe_network();
+        summary.other.extend(network.map(ShortBound::from));
+        let further = self.further_bounds().into_iter();
+        summary
+            .other
+            .extend(further.filter_map(|bound| bound.short));
         summary
     }
 
@@ -109,7 +148,8 @@ impl DynModel {
             clients: self.scripts.len(),
             requests: self.scripted_requests(),
             faults,
-            other,
+            has_crashes: self.faults.crashes > 0,
+            other: other.into_iter().map(ShortBound::from).collect(),
         }
     }
 
@@ -130,32 +170,41 @@ impl DynModel {
     }
 
     /// The bounds other than the size and the faults.
-    fn further_bounds(&self, form: Form) -> Vec<String> {
+    fn further_bounds(&self) -> Vec<Clause> {
         let mut bounds = Vec::new();
         if self.faults.partition_budget > 0 && !self.takes_partitions() {
-            bounds.push("partitions are simulated as lost messages".to_owned());
+            bounds.push(Clause::new("partitions are simulated as lost messages"));
         }
         if let Some(most) = self.drawn_calls_max() {
-            bounds.push(if self.replaces_scripts() {
+            bounds.push(Clause::new(if self.replaces_scripts() {
                 format!("a seed draws up to {most} requests, or follows the scripts")
             } else {
                 format!("a seed draws up to {most} requests")
-            });
+            }));
         } else if self.is_simulation() && !self.scripts.is_empty() {
-            bounds.push("a run seldom makes more than fifty requests".to_owned());
+            bounds.push(Clause::new("a run seldom makes more than fifty requests"));
         }
         if self.draws_settings() {
-            bounds.push("most seeds draw the settings of the machines".to_owned());
+            bounds.push(Clause::new("most seeds draw the settings of the machines"));
         }
-        bounds.extend(self.describe_contacts());
-        bounds.extend(self.restrictions_in(form));
+        bounds.extend(self.describe_contacts().into_iter().map(Clause::new));
+        bounds.extend(self.restricting_clauses());
         if !self.liveness.reruns.is_empty() {
-            bounds.push("a refused request is retried at most once until faults end".to_owned());
+            bounds.push(
+                Clause::new("a refused request is retried at most once until faults end")
+                    .leaving_out(
+                        "a second retry of a refused request",
+                        "a refused request is retried at most once",
+                    ),
+            );
         }
         if !self.between.is_empty() && !self.is_simulation() {
-            bounds.push("only `simulate` compares nodes with what they have forgotten".to_owned());
+            bounds.push(Clause::detail(
+                "invariants compare the nodes' current states, and only `simulate` also compares \
+                 them with what a node held before a crash",
+            ));
         }
-        bounds.extend(self.describe_fair_suffixes(form));
+        bounds.extend(self.describe_fair_suffixes());
         let is_removed = |name: &&&str| {
             self.properties
                 .iter()
@@ -169,7 +218,13 @@ impl DynModel {
             .map(|name| format!("{name:?}"))
             .collect();
         if !removed.is_empty() && !self.expects_violation {
-            bounds.push(format!("not checked here: {}", removed.join(", ")));
+            let noun = match removed.len() {
+                1 => "property",
+                _ => "properties",
+            };
+            let names = removed.join(", ");
+            let words = format!("not checked here: {names}");
+            bounds.push(Clause::new(&words).leaving_out(format!("the {noun} {names}"), words));
         }
         bounds
     }
@@ -177,50 +232,51 @@ impl DynModel {
     /// The bounds that take runs away from a model of this size: a fixed beginning, inputs that are
     /// withheld, scripted disks, a boundary and an assumption.
     pub(super) fn restrictions(&self) -> Vec<String> {
-        self.restrictions_in(Form::Paragraph)
+        let clauses = self.restricting_clauses().into_iter();
+        clauses.map(|clause| clause.full).collect()
     }
 
-    fn restrictions_in(&self, form: Form) -> Vec<String> {
-        let mut restrictions = Vec::new();
+    fn restricting_clauses(&self) -> Vec<Clause> {
+        let mut clauses = Vec::new();
         if !self.prefix.steps.is_empty() {
             let steps = counted(self.prefix.steps.len(), "fixed step", "fixed steps");
-            restrictions.push(match form {
-                Form::Paragraph => format!(
-                    "the search begins after {steps}: {}",
-                    self.prefix.description
+            let description = &self.prefix.description;
+            clauses.push(
+                Clause::new(format!("the search begins after {steps}: {description}")).leaving_out(
+                    format!("every run that does not begin with the model's {steps}"),
+                    format!("after {steps}"),
                 ),
-                Form::Table => format!("after {steps}"),
-            });
+            );
         }
-        restrictions.extend(self.bounds_of_machines(form));
-        restrictions.extend(
-            self.bounds
-                .declared
-                .iter()
-                .flat_map(|words| form.clauses(words)),
-        );
+        let declared = self.bounds.declared.iter().flat_map(|words| split(words));
+        let of_author = self.bounds_of_machines().into_iter().chain(declared);
+        clauses.extend(of_author.map(Clause::new));
         if let Some(late) = &self.bounds.late {
-            let until = if self.has_fair_suffixes() {
-                "until faults end"
+            let timers = &late.words;
+            let (until, when) = if self.has_fair_suffixes() {
+                ("until faults end", " while there are faults")
             } else {
-                "throughout"
+                ("throughout", "")
             };
-            restrictions.push(format!("timers held back {until}: {}", late.words));
+            let words = format!("timers held back {until}: {timers}");
+            let left_out = format!("every run in which these timers fire{when}: {timers}");
+            clauses.push(Clause::new(&words).leaving_out(left_out, words));
         }
         if let Some(words) = &self.bounds.boundary_words {
-            restrictions.push(format!("the search stays where {words}"));
+            clauses.push(Clause::new(format!("the search stays where {words}")));
         }
         if let Some(assumption) = &self.assumption {
-            restrictions.push(format!("it is assumed that {}", assumption.words));
+            let words = format!("it is assumed that {}", assumption.words);
+            clauses.push(Clause::new(words));
         }
-        restrictions
+        clauses
     }
 
     /// True if this model, which has so many `states`, is a *scenario*: a script with a little
     /// branching. That is so if it has [restrictions](Self::bounds), and they leave fewer
     /// than 1,000 states.
     pub fn is_scenario(&self, states: usize) -> bool {
-        states < SCENARIO_STATES && !self.restrictions().is_empty()
+        states < SCENARIO_STATES && !self.restricting_clauses().is_empty()
     }
 
     /// True if a fair suffix may take a step that the search does not take.
@@ -235,7 +291,7 @@ impl DynModel {
             || self.liveness.machines.is_some()
             || self.bounds.boundary.is_some()
             || self.faults.network.has_queues()
-            || !self.bounds_of_machines(Form::Paragraph).is_empty()
+            || !self.bounds_of_machines().is_empty()
     }
 
     /// The options of all fair suffixes.
@@ -250,7 +306,7 @@ impl DynModel {
         cases.map(|case| &case.plan)
     }
 
-    fn describe_fair_suffixes(&self, form: Form) -> Vec<String> {
+    fn describe_fair_suffixes(&self) -> Vec<Clause> {
         if !self.has_fair_suffixes() {
             return Vec::new();
         }
@@ -259,35 +315,28 @@ impl DynModel {
         } else {
             "each state"
         };
-        let mut liveness = format!("liveness is checked on one fair schedule from {starts}");
-        let mut cases = Vec::new();
+        let liveness = format!("liveness is checked on one fair schedule from {starts}");
+        let left_out = format!("for liveness, all but one fair schedule from {starts}");
+        let mut clauses = vec![Clause::new(&liveness).leaving_out(left_out, liveness)];
         let failures = self.plans().flat_map(|plan| &plan.failures);
         if let Some(most) = failures.map(|nodes| nodes.len()).max() {
-            cases.push(format!(
-                "with up to {} down",
-                counted(most, "node", "nodes")
-            ));
+            let nodes = counted(most, "node", "nodes");
+            let words = format!("liveness is also checked with up to {nodes} down");
+            clauses.push(Clause::detail(words));
         }
         if self.plans().any(|plan| plan.partition.is_some()) {
-            cases.push("under some permanent partitions".to_owned());
-        }
-        let mut further = Vec::new();
-        for case in cases {
-            match form {
-                Form::Paragraph => liveness += &format!(", also {case}"),
-                Form::Table => further.push(format!("liveness is also checked {case}")),
-            }
+            let words = "liveness is also checked under some permanent partitions";
+            clauses.push(Clause::detail(words));
         }
         let excluded = self.excluded_timers();
         if self.is_simulation() && !excluded.is_empty() {
-            let states = format!(
-                "only from states that are reached without {}",
-                excluded.join(" or ")
+            let timers = excluded.join(" or ");
+            let words = format!(
+                "the model's own goals are checked only from states that are reached without \
+                 {timers}"
             );
-            match form {
-                Form::Paragraph => liveness += &format!("; the model's own goals {states}"),
-                Form::Table => further.push(format!("the model's own goals are checked {states}")),
-            }
+            let left_out = format!("the model's own liveness properties after {timers}");
+            clauses.push(Clause::new(&words).leaving_out(left_out, words));
         }
         let mut unchecked = Vec::new();
         if self.withholds_steps() {
@@ -306,16 +355,10 @@ impl DynModel {
             }
         }
         if !unchecked.is_empty() {
-            let schedule = match form {
-                Form::Paragraph => "that schedule",
-                Form::Table => "the fair schedule",
-            };
-            further.push(format!(
-                "not checked along {schedule}: {}",
-                unchecked.join(", ")
-            ));
+            let words = format!("not checked along that schedule: {}", unchecked.join(", "));
+            clauses.push(Clause::detail(words));
         }
-        [liveness].into_iter().chain(further).collect()
+        clauses
     }
 
     fn describe_size(&self) -> String {
@@ -340,7 +383,7 @@ impl DynModel {
         }
     }
 
-    fn describe_faults(&self) -> String {
+    fn describe_faults(&self) -> Vec<String> {
         let faults = &self.faults;
         let mut parts = Vec::new();
         if faults.crashes > 0 {
@@ -366,7 +409,7 @@ impl DynModel {
             parts.push("no crash".to_owned());
         }
         parts.extend(self.default_network());
-        parts.join(", ")
+        parts
     }
 
     /// The faults of [`Self::describe_faults`] in a few words each, and the clauses that qualify
@@ -406,19 +449,30 @@ impl DynModel {
                     qualifications.push(nodes);
                 }
             }
-            qualifications.push(format!(
-                "Byzantine nodes choose among {}",
-                self.describe_forgeries()
-            ));
+            qualifications.extend(self.summarize_forgeries());
         }
         (kinds, qualifications)
+    }
+
+    /// Says in some clauses which messages the Byzantine nodes may send.
+    fn summarize_forgeries(&self) -> Vec<String> {
+        match &self.faults.derivation {
+            Some(derivation) if self.tampering().is_none() => split(&derivation.premise).collect(),
+            Some(_) | None => {
+                let messages = self.describe_forgeries();
+                vec![format!("Byzantine nodes can send only {messages}")]
+            }
+        }
     }
 
     /// The messages that the Byzantine nodes may send.
     fn describe_forgeries(&self) -> String {
         let choice = match self.faults.listed_forgeries {
             Some(count) => counted(count, "listed message", "listed messages"),
-            None => "the messages that the model's adversary offers".to_owned(),
+            None if self.faults.derivation.is_some() => {
+                "the messages that they can make of the signatures that they know".to_owned()
+            }
+            None => "the forged messages that the model's author has chosen".to_owned(),
         };
         match self.tampering() {
             Some(_) => choice + " and damaged copies of real messages",
@@ -448,13 +502,13 @@ impl DynModel {
     }
 
     /// The bounds inside the machines. A bound that only some nodes have names those nodes.
-    fn bounds_of_machines(&self, form: Form) -> Vec<String> {
+    fn bounds_of_machines(&self) -> Vec<String> {
         let mut bounds: Vec<(String, NodeSet)> = Vec::new();
         for node in self.correct_nodes() {
             for words in self
                 .announced_by(node)
                 .iter()
-                .flat_map(|words| form.clauses(words))
+                .flat_map(|words| split(words))
             {
                 match bounds.iter_mut().find(|(known, _)| *known == words) {
                     Some((_, nodes)) => *nodes = nodes.union(node.into()),

@@ -128,6 +128,8 @@ pub struct Conclusion {
     pub specification: String,
     /// The names of the proved properties that say something about these steps.
     pub properties: Vec<String>,
+    /// The sizes for which the specification is proved, if its axioms allow only some.
+    pub size_limits: Option<String>,
     /// The parts of the specification that no step has reached.
     pub unreached: Vec<Part>,
     /// True if other models are to reach those parts, so that they do not fail this one.

@@ -83,7 +83,8 @@ pub(super) fn premises(
     let recovers = |property: &DynProperty| matches!(property.kind, Kind::Recovers { .. });
     if model.has_chosen() && model.properties().iter().any(recovers) {
         premises.push(
-            "fair suffixes follow one pseudo-random sequence of outcomes of `choose`".to_owned(),
+            "liveness is checked with one pseudo-random sequence of outcomes of `choose`"
+                .to_owned(),
         );
     }
     for property in model
@@ -97,7 +98,7 @@ pub(super) fn premises(
         };
         if property.fair_suffixes().iter().any(ignores_history) {
             premises.push(format!(
-                "the goal of {:?} does not read the ghost (not tested)",
+                "the goal of {:?} does not depend on the history of the run (not tested)",
                 property.name
             ));
         }

@@ -14,7 +14,7 @@ use quorate_simulation::{Failure, Plan as _, SimulationModel};
 use serde::Serialize;
 
 use crate::check::{Check, Compared, Expected, Report, SAMPLES_MIN};
-use crate::engine::{Outcome, Workers};
+use crate::engine::{Outcome, Verdict, Workers};
 use crate::error::{CheckError, Rule};
 use crate::property::Kind;
 
@@ -50,6 +50,8 @@ pub struct Sampling {
     pub inspected: usize,
     /// A function that is called at once for each failing run, since shrinking may take a while.
     pub announce: fn(FailingRun),
+    /// A function that is called after each run. If it returns true, no further run begins.
+    pub is_stopped: fn() -> bool,
 }
 
 impl Sampling {
@@ -62,6 +64,7 @@ impl Sampling {
             keeps_going: false,
             inspected: SAMPLES,
             announce: drop,
+            is_stopped: || false,
         }
     }
 }
@@ -112,6 +115,13 @@ impl Check {
         let (mut sample, mut runs) = guarded(|| take_runs(&plan, sampling))?;
         let Some(&first) = runs.failing.first() else {
             let mut report = self.judge_runs(protocol, plan.model(), sample.outcome(None))?;
+            // The remaining runs might have shown what these lack, such as the seeded bug.
+            if report.mismatch.is_some() && (sampling.is_stopped)() {
+                report.verdict = Verdict::Inconclusive {
+                    cut_off: 0,
+                    waiting: 0,
+                };
+            }
             report.runs = Some(runs);
             return Ok(report);
         };
@@ -207,7 +217,7 @@ fn take_runs<'a>(plan: &'a SimulationModel, sampling: &Sampling) -> (Sample<'a>,
             runs.failing.push(failing);
         }
         let is_late = sampling.time.is_some_and(|time| started.elapsed() >= time);
-        if is_late || violated.is_some() && !sampling.keeps_going {
+        if is_late || (sampling.is_stopped)() || violated.is_some() && !sampling.keeps_going {
             break;
         }
     }

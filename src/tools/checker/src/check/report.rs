@@ -1,13 +1,14 @@
 //! A [`Report`]: the result of a check, as the command line and the JSON show it.
 
+use quorate_checker_core::tooling::BoundsSummary;
 #[cfg(doc)]
 use quorate_checker_core::tooling::DynModel;
 use serde::{Serialize, Serializer};
 
 use crate::Network;
 use crate::action::Action;
-use crate::check::Expected;
 use crate::check::random_runs::Runs;
+use crate::check::{Expected, Refined};
 use crate::engine::{Reason, TransitionCount, Verdict};
 use crate::traces::counterexample::Counterexample;
 
@@ -84,6 +85,13 @@ pub struct Report {
     pub unreached: Vec<&'static str>,
     /// Every bound of the model, each as a clause: see [`DynModel::bounds`].
     pub bounds: Vec<String>,
+    /// The short form of `bounds`.
+    #[serde(skip)]
+    pub(crate) summary: BoundsSummary,
+    /// True if the model declares a reduction, by which the search has treated several states as
+    /// one.
+    #[serde(skip)]
+    pub(crate) is_reduced: bool,
     /// True if the search was complete, and the model is only a scenario: see
     /// [`DynModel::is_scenario`].
     pub is_scenario: bool,
@@ -93,6 +101,9 @@ pub struct Report {
     /// The specifications that every step refines, each as a clause that also names the limits of
     /// this claim. Empty if a property is violated.
     pub refines: Vec<String>,
+    /// The same claims as values.
+    #[serde(skip)]
+    pub(crate) refined: Vec<Refined>,
     /// The trace to the violation, as text. The trace is a shortest one, unless its text says
     /// otherwise.
     pub trace: Option<String>,
@@ -110,6 +121,17 @@ fn as_text<S: Serializer>(verdict: &Verdict, serializer: S) -> Result<S::Ok, S::
 }
 
 impl Report {
+    /// True if the search has ended too early to tell whether the result is the expected one.
+    pub fn is_inconclusive(&self) -> bool {
+        let is_bug = matches!(self.expected, Expected::Violates { .. });
+        let lacks_trace = self.counterexample.is_none() && !self.violated.is_empty();
+        match self.verdict {
+            Verdict::Inconclusive { .. } => is_bug || self.violated.is_empty(),
+            Verdict::Violation { .. } => is_bug && lacks_trace,
+            Verdict::Pass | Verdict::PassRandomRuns { .. } => false,
+        }
+    }
+
     /// The remarks that follow a verdict, about what it does not show.
     pub fn notes(&self) -> impl Iterator<Item = &str> {
         const BUILT_IN_ONLY: &str = "only built-in properties were checked, such as that no node \

@@ -116,7 +116,8 @@ impl Check {
     }
 
     /// Searches the first states of the model's copy in which the ids of calls descend. Returns the
-    /// report if it has a counterexample. If the search is stopped, the `first` report fails.
+    /// report if it has a counterexample. If the search is stopped, the `first` report becomes
+    /// INCONCLUSIVE.
     fn with_descending_ids(
         &self,
         protocol: &str,
@@ -144,6 +145,7 @@ impl Check {
         let mut outcome = search_with(&copy, options, &workers, watch)?;
         if outcome.trace.is_none() {
             if outcome.waiting > 0 && outcome.unique < SMALL {
+                first.verdict = outcome.verdict;
                 first.mismatch = Some("the search with descending ids was stopped".to_owned());
             }
             return Ok(None);

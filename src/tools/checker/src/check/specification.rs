@@ -18,7 +18,8 @@ pub(super) fn conclude(
     let conclusions = guarded(|| model.conclude())??;
     // Other processes, or a run before the checkpoint, may have taken the missing actions.
     let has_seen_all = workers.processes.is_none() && workers.checkpoint.is_none();
-    report.refines = describe(model, &conclusions, has_seen_all);
+    report.refined = Refined::all(model, &conclusions, has_seen_all);
+    report.refines = report.refined.iter().map(Refined::in_full).collect();
     if has_seen_all && report.mismatch.is_none() {
         report.mismatch = match verdict {
             Verdict::Pass => {
@@ -32,33 +33,101 @@ pub(super) fn conclude(
     Ok(())
 }
 
-/// Describes each specification that the model refines, with the limits of that claim.
-fn describe(model: &DynModel, conclusions: &[Conclusion], has_seen_all: bool) -> Vec<String> {
-    if conclusions.is_empty() {
-        let name = model.refined_specification();
-        return Vec::from_iter(name.map(|name| format!("{name}, whose oracle shows no proof")));
+/// The claim that each step of a model refines one specification.
+#[derive(Clone, Debug)]
+pub(crate) enum Refined {
+    /// The specification is proved.
+    Proved {
+        conclusion: Conclusion,
+        /// False if other processes, or a run before a checkpoint, have taken some of the steps.
+        has_seen_all: bool,
+    },
+    /// The oracle with this name judges steps, but shows no proof.
+    Unproved(String),
+}
+
+impl Refined {
+    fn all(model: &DynModel, conclusions: &[Conclusion], has_seen_all: bool) -> Vec<Self> {
+        if conclusions.is_empty() {
+            let name = model.refined_specification();
+            return Vec::from_iter(name.map(|name| Self::Unproved(name.to_owned())));
+        }
+        let proved = |conclusion: &Conclusion| Self::Proved {
+            conclusion: conclusion.clone(),
+            has_seen_all,
+        };
+        conclusions.iter().map(proved).collect()
     }
-    let describe = |conclusion: &Conclusion| {
-        let mut words = format!("{}.spec", conclusion.specification);
+
+    /// The claim and its limits, each as a short clause.
+    pub(crate) fn summary(&self) -> Vec<String> {
+        let (conclusion, has_seen_all) = match self {
+            Self::Proved {
+                conclusion,
+                has_seen_all,
+            } => (conclusion, *has_seen_all),
+            Self::Unproved(_) => return self.details(),
+        };
+        let name = &conclusion.specification;
+        let mut clauses = vec![match &conclusion.size_limits {
+            _ if conclusion.properties.is_empty() => {
+                format!("{name}.spec, but none of its proved properties applies to this model")
+            }
+            Some(limits) => format!("{name}.spec, which is proved only for {limits}"),
+            None => format!("{name}.spec, which is proved for any size"),
+        }];
+        let is_action = |part: &&Part| matches!(part, Part::Action(_));
+        let actions = conclusion.unreached.iter().filter(is_action).count();
         if !has_seen_all {
-            words += ", with only the steps of this process compared with each other";
+            clauses.push(OWN_STEPS.to_owned());
+        } else if actions > 0 {
+            clauses.push(format!("{actions} of its actions did not occur"));
         } else if !conclusion.unreached.is_empty() {
-            let names = conclusion
-                .unreached
-                .iter()
-                .map(Part::name)
-                .map(|name| format!("`{name}`"))
-                .collect::<Vec<_>>();
-            words += &format!(", without reaching {}", names.join(", "));
+            clauses.push("the model does not reach all parts of it".to_owned());
+        }
+        if !conclusion.trusted.is_empty() {
+            clauses.push("part of the mapping from the code to it is not checked".to_owned());
+        }
+        clauses
+    }
+
+    /// The claim and all its limits, each as a clause.
+    pub(crate) fn details(&self) -> Vec<String> {
+        let (conclusion, has_seen_all) = match self {
+            Self::Proved {
+                conclusion,
+                has_seen_all,
+            } => (conclusion, *has_seen_all),
+            Self::Unproved(name) => return vec![format!("{name}, whose oracle shows no proof")],
+        };
+        let mut clauses = vec![format!("{}.spec", conclusion.specification)];
+        if !has_seen_all {
+            clauses.push(OWN_STEPS.to_owned());
+        } else if !conclusion.unreached.is_empty() {
+            let parts = conclusion.unreached.iter();
+            let names: Vec<String> = parts.map(|part| format!("`{}`", part.name())).collect();
+            clauses.push(format!("without reaching {}", names.join(", ")));
         }
         if !conclusion.trusted.is_empty() {
             let parts = enumeration(&conclusion.trusted);
-            words += &format!(", by an abstraction that is trusted for {parts}");
+            clauses.push(format!("by an abstraction that is trusted for {parts}"));
         }
-        format!("{words}; {}", theorems(conclusion))
-    };
-    conclusions.iter().map(describe).collect()
+        clauses.push(theorems(conclusion));
+        clauses
+    }
+
+    /// The [details](Self::details) as one sentence.
+    fn in_full(&self) -> String {
+        let mut clauses = self.details();
+        let last = clauses.pop().unwrap_or_default();
+        if clauses.is_empty() {
+            return last;
+        }
+        format!("{}; {last}", clauses.join(", "))
+    }
 }
+
+const OWN_STEPS: &str = "with only the steps of this process compared with each other";
 
 /// Names the proved properties that apply to the model. To call only the specification proved would
 /// suggest that the model's own properties are, although the specification's properties may be

@@ -71,7 +71,7 @@ pub struct Table<'s, M: Machine, R, L, W> {
     /// The argument of [`Table::about`].
     about: Option<&'static str>,
     /// Builds the model of the first row that must hold.
-    first: Option<MakeEither<W>>,
+    first: Option<MakeEither<AnyModel>>,
 }
 
 /// A function that builds the model of a row.
@@ -79,6 +79,17 @@ pub type MakeModel<W> = Box<dyn Fn() -> W + Send + Sync>;
 
 /// As [`MakeModel`], with or without the row's seeded bug.
 type MakeEither<W> = Arc<dyn Fn(Seeding) -> W + Send + Sync>;
+
+/// A model of a table's type `W`. With that type erased, most code of a [`Row`] is compiled only
+/// once.
+type AnyModel = Box<dyn Any>;
+
+#[inline(never)]
+fn typed<W: 'static>(model: AnyModel) -> W {
+    *model
+        .downcast()
+        .expect("the models of a table have one type")
+}
 
 #[derive(Clone, Copy)]
 enum Seeding {
@@ -181,7 +192,10 @@ where
     /// must hold, which a program deploys.
     pub fn into_suite(self) -> (Suite, Option<W>) {
         let suite = std::mem::replace(self.suite, Suite::named("", ""));
-        (suite, self.first.map(|make| make(Seeding::AsDeclared)))
+        (
+            suite,
+            self.first.map(|make| typed(make(Seeding::AsDeclared))),
+        )
     }
 
     fn row<K>(
@@ -190,27 +204,43 @@ where
         bounds: Arc<Bounds<M, R, L>>,
         kind: Kind,
     ) -> Row<'_, W, K> {
+        Row {
+            pending: self.pending_row(name, bounds, kind),
+            types: PhantomData,
+        }
+    }
+
+    fn pending_row(
+        &mut self,
+        name: &'static str,
+        bounds: Arc<Bounds<M, R, L>>,
+        kind: Kind,
+    ) -> PendingRow<'_> {
         let model = Arc::clone(&self.model);
-        let make = move |seeding| match seeding {
-            Seeding::AsDeclared => model(&bounds),
-            Seeding::WithoutBug => {
-                let mut correct = Bounds::clone(&bounds);
+        let make = move |seeding| -> AnyModel {
+            let mut correct;
+            let mut bounds = &*bounds;
+            if let Seeding::WithoutBug = seeding {
+                correct = bounds.clone();
                 correct.bug = None;
-                model(&correct)
+                bounds = &correct;
             }
+            Box::new(model(bounds))
         };
         let entry = Entry {
             name,
             kind,
             depth: Depth::Default,
+            is_long: false,
             subsumes: false,
             is_for_playground: false,
         };
-        Row {
+        PendingRow {
             suite: self.suite,
             first: &mut self.first,
-            pending: Some((entry, Arc::new(make))),
-            kind: PhantomData,
+            entry: Some(entry),
+            make: Arc::new(make),
+            erase: |model| typed::<W>(model).into(),
         }
     }
 }
@@ -245,11 +275,18 @@ where
 
 /// A row of a [`Table`], which becomes a check at the end of its statement. `K` is its kind.
 pub struct Row<'t, W: Into<DynModel> + 'static, K> {
+    pending: PendingRow<'t>,
+    types: PhantomData<(fn(W), K)>,
+}
+
+/// A [`Row`] without its types. Dropping it adds its check.
+struct PendingRow<'t> {
     suite: &'t mut Suite,
-    first: &'t mut Option<MakeEither<W>>,
-    /// This is `None` only while the row is changed or dropped.
-    pending: Option<(Entry, MakeEither<W>)>,
-    kind: PhantomData<K>,
+    first: &'t mut Option<MakeEither<AnyModel>>,
+    /// This is `None` only while the row is dropped.
+    entry: Option<Entry>,
+    make: MakeEither<AnyModel>,
+    erase: fn(AnyModel) -> DynModel,
 }
 
 /// The kind of a [`Row`] whose properties must hold.
@@ -271,17 +308,8 @@ impl IsCheck for Breaks {}
 impl<W: Into<DynModel> + 'static, K> Row<'_, W, K> {
     /// Changes the model of this row alone, with any methods of
     /// [`ClusterModel`](crate::model::ClusterModel).
-    pub fn with(self, change: impl Fn(W) -> W + Send + Sync + 'static) -> Self {
-        self.with_boxed(Box::new(change))
-    }
-
-    /// This is compiled once for each table, and not for each of its rows.
-    #[inline(never)]
-    fn with_boxed(mut self, change: Box<dyn Fn(W) -> W + Send + Sync>) -> Self {
-        self.pending = self.pending.take().map(|(entry, make)| {
-            let changed: MakeEither<W> = Arc::new(move |seeding| change(make(seeding)));
-            (entry, changed)
-        });
+    pub fn with(mut self, change: impl Fn(W) -> W + Send + Sync + 'static) -> Self {
+        self.pending.change_model(erased(Box::new(change)));
         self
     }
 
@@ -293,8 +321,24 @@ impl<W: Into<DynModel> + 'static, K> Row<'_, W, K> {
         self.changed(|entry| entry.depth = Depth::Deep)
     }
 
+    /// See [`Check::long`].
+    pub fn long(self) -> Self
+    where
+        K: IsCheck,
+    {
+        self.long_if(true)
+    }
+
+    /// As [`Row::long`], for rows that are made in a loop.
+    pub fn long_if(self, is_long: bool) -> Self
+    where
+        K: IsCheck,
+    {
+        self.changed(|entry| entry.is_long = is_long)
+    }
+
     fn changed(mut self, change: impl FnOnce(&mut Entry)) -> Self {
-        if let Some((entry, _)) = &mut self.pending {
+        if let Some(entry) = &mut self.pending.entry {
             change(entry);
         }
         self
@@ -337,22 +381,40 @@ impl<W: Into<DynModel> + 'static> Row<'_, W, Sound> {
     }
 }
 
-impl<W: Into<DynModel> + 'static, K> Drop for Row<'_, W, K> {
-    fn drop(&mut self) {
-        if let Some((entry, make)) = self.pending.take() {
-            if let Kind::Holds { .. } = entry.kind {
-                self.first.get_or_insert_with(|| Arc::clone(&make));
-            }
-            entry.add_to(self.suite, Arc::new(move |seeding| make(seeding).into()));
-        }
+type Change<W> = Box<dyn Fn(W) -> W + Send + Sync>;
+
+#[inline(never)]
+fn erased<W: 'static>(change: Change<W>) -> Change<AnyModel> {
+    Box::new(move |model| Box::new(change(typed(model))))
+}
+
+impl PendingRow<'_> {
+    fn change_model(&mut self, change: Change<AnyModel>) {
+        let make = Arc::clone(&self.make);
+        self.make = Arc::new(move |seeding| change(make(seeding)));
     }
 }
 
-/// A row without its types.
+impl Drop for PendingRow<'_> {
+    fn drop(&mut self) {
+        let Some(entry) = self.entry.take() else {
+            return;
+        };
+        let make = Arc::clone(&self.make);
+        if let Kind::Holds { .. } = entry.kind {
+            self.first.get_or_insert_with(|| Arc::clone(&make));
+        }
+        let erase = self.erase;
+        entry.add_to(self.suite, Arc::new(move |seeding| erase(make(seeding))));
+    }
+}
+
+/// The declarations of a row, apart from its model.
 struct Entry {
     name: &'static str,
     kind: Kind,
     depth: Depth,
+    is_long: bool,
     subsumes: bool,
     is_for_playground: bool,
 }
@@ -416,6 +478,7 @@ impl Entry {
         list.push(Check {
             name: Some(name),
             depth: self.depth,
+            is_long: self.is_long,
             subsumes: self.subsumes,
             is_for_playground: self.is_for_playground,
             ..check

@@ -127,9 +127,12 @@ impl Check {
             violated: others.iter().map(|finding| finding.property).collect(),
             unreached: unreached(&outcome).filter(|_| is_complete).collect(),
             bounds: model.bounds(),
+            summary: model.bounds_summary(),
+            is_reduced: model.is_symmetric() || model.drops_obsolete() || model.is_fused(),
             is_scenario: is_complete && model.is_scenario(Size::of(&outcome).states()),
             premises: Vec::new(),
             refines: Vec::new(),
+            refined: Vec::new(),
             trace,
             counterexample,
             path: violation.map_or_default(|(_, path)| path.clone()),
@@ -159,7 +162,7 @@ impl Check {
                 Expected::Unpinned | Expected::Holds { .. },
                 Verdict::Inconclusive { cut_off, waiting },
             ) => Some(if *waiting > 0 {
-                format!("the search was stopped while {waiting} states waited")
+                format!("the search was stopped with {waiting} states still to explore")
             } else {
                 format!(
                     "nothing is checked beyond the boundary, which cut {cut_off} transitions off"
@@ -174,7 +177,9 @@ impl Check {
             (Expected::Violates { property, steps }, Verdict::Violation { .. }) => {
                 let steps = steps.filter(|_| compared != Compared::Nothing)?;
                 let found = found_steps.unwrap_or(0);
-                (found != steps).then(|| {
+                // A search that is stopped may not have reached a shortest trace yet.
+                let is_excused = found > steps && !outcome.is_trace_shortest;
+                (found != steps && !is_excused).then(|| {
                     format!("expected {property:?} violated in {steps} steps, found {found}")
                 })
             }

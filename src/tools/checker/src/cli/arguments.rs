@@ -25,10 +25,10 @@ pub(super) struct Arguments {
 #[derive(Subcommand)]
 pub(super) enum Command {
     /// List the protocols, or the properties of one protocol, its models with their bounds, and its
-    /// seeded bugs. Searches nothing.
+    /// seeded bugs. Of a large protocol, print only their names. Searches nothing.
     List {
-        /// The protocol to describe. A program with one protocol needs none [default: list the
-        /// protocols]
+        /// The protocol to describe, or PROTOCOL/NAME for one model or seeded bug. A program with
+        /// one protocol needs none [default: list the protocols]
         protocol: Option<String>,
         /// Print a paragraph in place of each row, with the meaning of each property, and the
         /// description and the full bounds of each model.
@@ -39,7 +39,7 @@ pub(super) enum Command {
         format: Format,
     },
     /// Search each model exhaustively, the smallest first, and compare the result with the expected
-    /// one.
+    /// one. The exit status is 1 if a check fails, and otherwise 3 if one is INCONCLUSIVE.
     Check(CheckArguments),
     /// Print a counterexample, which is a shortest one unless the output says otherwise. For a
     /// model whose properties hold, print a run in which all client requests return.
@@ -179,8 +179,8 @@ pub(super) struct CheckArguments {
     /// target/counterexamples]
     #[arg(long, value_name = "DIR")]
     pub(super) save: Option<PathBuf>,
-    /// Print a paragraph in place of each row: all bounds, the limits of the refinement, what the
-    /// verdict assumes, and the figures of its search. JSON always has them.
+    /// Print all bounds of each verdict, the limits of its refinement, what it assumes, and the
+    /// figures of its search. JSON always has them.
     #[arg(long)]
     pub(super) details: bool,
     /// Print how often each kind of action changed something.

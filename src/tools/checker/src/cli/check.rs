@@ -6,21 +6,20 @@ mod parallel_checks;
 
 use std::path::Path;
 use std::process::ExitCode;
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
-use quorate_drawing::terminal::labelled;
+use quorate_text::outln;
 
 use crate::check::{Check, Depth, Engine, Expected, Report, Settings, Suite};
 use crate::cli::arguments::{CheckArguments, Format};
 use crate::cli::check::hosts::processes;
 use crate::cli::check::order::{Job, cheapest_first};
 use crate::cli::check::parallel_checks::run_all;
-use crate::cli::interrupt::stop_on_interrupt;
+use crate::cli::interrupt::{is_stopped, stop_on_signals};
 use crate::cli::printing::{no_verdict, print_wrapped};
 use crate::cli::results::{Method, Results};
 use crate::cli::saved_traces::save;
-use crate::cli::verdict::{Shown, Totals, is_bug};
+use crate::cli::totals::{self, Status};
+use crate::cli::verdict::{Shown, is_bug};
 use crate::engine::{Choice, Options, Reason, Subsumption, Workers};
 use crate::error::CheckError;
 use crate::presentation::export::json;
@@ -37,12 +36,10 @@ pub(super) fn check(registry: &[Suite], arguments: &CheckArguments) -> Result<Ex
         .transpose()?;
     // One of several processes must not end a search on its own, since the others would start the
     // next search without it. Ctrl-C simply kills the process, and the others then report the loss.
-    let stopped = match arguments.hosts {
-        Some(_) => Arc::default(),
-        None => stop_on_interrupt()?,
-    };
+    if arguments.hosts.is_none() {
+        stop_on_signals()?;
+    }
     let is_text = arguments.format == Format::Text;
-    let mut totals = Totals::default();
     let mut reports = Vec::new();
     // When several threads search one model, each thread computes the same steps of nodes for
     // itself. Sharing a model among threads therefore pays only if the threads would otherwise be
@@ -74,20 +71,19 @@ pub(super) fn check(registry: &[Suite], arguments: &CheckArguments) -> Result<Ex
         if is_text {
             tables.print(&report, saved.as_deref());
         }
-        totals.add(&report);
         reports.push(report);
         Ok(())
     };
     let ran = jobs
         .chunk_by(|one, next| !is_shared(one) && !is_shared(next))
-        .try_for_each(|jobs| run_all(jobs, threads, &settings, &stopped, &mut take));
+        .try_for_each(|jobs| run_all(jobs, threads, &settings, &mut take));
     // After an error or Ctrl-C, the rows so far still need their legend.
     if let Some(results) = tables.open {
         results.finish();
     }
     ran?;
     if is_text {
-        totals.print(stopped.load(Ordering::Relaxed), arguments.details);
+        print_last_lines(&reports, jobs.len(), arguments);
         let all = arguments.selection.checks(registry, |_| true)?;
         let skipped = all.iter().flat_map(|(_, checks)| checks).count() - jobs.len();
         if skipped > 0 {
@@ -97,11 +93,29 @@ pub(super) fn check(registry: &[Suite], arguments: &CheckArguments) -> Result<Ex
             );
         }
     } else {
-        println!("{}", json(&reports));
+        outln!("{}", json(&reports));
     }
-    Ok(ExitCode::from(u8::from(
-        !totals.failed.is_empty() || reports.len() < jobs.len(),
-    )))
+    let unfinished = (reports.len() < jobs.len()).then_some(Status::Inconclusive);
+    let statuses = reports.iter().map(Status::of).chain(unfinished);
+    Ok(statuses.max().unwrap_or_default().into())
+}
+
+/// Prints what follows the verdicts of a command that had so many checks to run.
+fn print_last_lines(reports: &[Report], all: usize, arguments: &CheckArguments) {
+    if all > 1 || reports.is_empty() {
+        totals::print(reports, all);
+    }
+    if is_stopped() {
+        let advice = match arguments.checkpoint {
+            Some(_) => "The same command resumes the search.",
+            None => "A search with --checkpoint DIR can be resumed.",
+        };
+        print_wrapped("", &format!("Stopped by a signal. {advice}"));
+    }
+    let has_pass = |report: &Report| report.mismatch.is_none() && !is_bug(report.expected);
+    if all > 1 && !arguments.details && reports.iter().any(has_pass) {
+        outln!("--details lists every bound and assumption.");
+    }
 }
 
 /// Prints the results of all jobs. Each protocol has a table of models, and one of seeded bugs.
@@ -131,10 +145,13 @@ impl<'a> Tables<'a> {
     fn begin_table(&self) -> Results<'a> {
         let (done, pending) = self.jobs.split_at(self.printed);
         let (protocol, _) = pending[0];
-        match done.last() {
-            Some((last, _)) if last.name == protocol.name => {}
-            Some(_) => print!("\n{}", labelled("", &protocol.title())),
-            None => print_wrapped("", &protocol.title()),
+        let last = done.last().map(|(last, _)| last.name);
+        if last.is_some() {
+            outln!();
+        }
+        if last != Some(protocol.name) && self.jobs.len() > 1 {
+            print_wrapped("", &protocol.title());
+            outln!();
         }
         let table_of = |(protocol, check): &Job<'_>| (protocol.name, is_bug(check.expected));
         let checks = pending

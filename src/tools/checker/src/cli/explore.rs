@@ -6,6 +6,8 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use quorate_drawing::terminal::fit;
+use quorate_text::outln;
+use quorate_text::output::notify;
 
 use crate::check::{Check, Suite};
 use crate::cli::printing::{no_verdict, warn_of_unknown_function};
@@ -50,7 +52,7 @@ pub(super) fn explore(
             .found
             .map_err(|error| no_verdict(protocol, check, &error))?;
         if search.was_stopped && violation.is_none() {
-            eprintln!("The search was stopped before it had a counterexample.");
+            notify("The search was stopped before it had a counterexample.");
         }
     }
     let check = if is_named || violation.is_some() {
@@ -106,8 +108,8 @@ pub(super) fn serve(listener: TcpListener, catalogue: &Catalogue<'_>) -> Result<
     let address = listener
         .local_addr()
         .map_err(|error| format!("cannot start the Explorer: {error}"))?;
-    println!("{}", fit(&catalogue.title()));
-    println!("http://{address}{} (Ctrl-C to stop)", catalogue.address());
+    outln!("{}", fit(&catalogue.title()));
+    outln!("http://{address}{} (Ctrl-C to stop)", catalogue.address());
     serve_forever(&listener, catalogue);
     Ok(ExitCode::SUCCESS)
 }

@@ -6,13 +6,15 @@ use std::env;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use quorate_drawing::terminal::{Column, Table, fit};
+use quorate_drawing::terminal::{Column, Table, fit, labelled, width};
 use quorate_drawing::text::wrap;
+use quorate_text::outln;
+use quorate_text::output::print;
 
 use crate::check::{Check, Depth, Expected, Size, Suite};
 use crate::cli::arguments::Format;
 use crate::cli::printing::{
-    name_column, print_subsumption_note, print_wrapped, size_in_words, states_cell, states_column,
+    SUBSUMPTION_NOTE, name_column, print_wrapped, size_in_words, states_cell, states_column,
 };
 use crate::cli::program;
 use crate::cli::results::bound_columns::{BoundColumns, bounds_of};
@@ -25,6 +27,8 @@ use crate::traces::origin::quoted;
 const DETAIL: &str = "      ";
 /// The width at which the name of a property is wrapped in its column.
 const PROPERTY_WIDTH: usize = 45;
+/// A protocol whose tables would have more lines gets only lists of names.
+const TABLE_LINES_MAX: usize = 90;
 
 /// `traces` is the folder of the [stored counterexamples](super::Extras::traces).
 pub(super) fn list(
@@ -34,32 +38,41 @@ pub(super) fn list(
     has_details: bool,
     traces: Option<&Path>,
 ) -> Result<ExitCode, String> {
-    // `PROTOCOL/CHECK` lists the protocol, in which that check has its row.
-    let protocols = match protocol.and_then(|name| name.split_once('/')) {
+    let (protocols, check) = match protocol.and_then(|name| name.split_once('/')) {
         Some((protocol, check)) => {
             let protocol = find(registry, protocol)?;
-            find_check(protocol, check)?;
-            vec![protocol]
+            (vec![protocol], Some(find_check(protocol, check)?))
         }
-        None => chosen(registry, protocol)?,
+        None => (chosen(registry, protocol)?, None),
     };
     if format == Format::Json {
         let listed: Vec<Listed> = protocols.into_iter().map(Listed::new).collect();
-        println!("{}", json(&listed));
+        outln!("{}", json(&listed));
+    } else if let Some(check) = check {
+        describe(check);
     } else if let [protocol] = protocols[..] {
         print_wrapped("", &protocol.title());
         if has_details {
             describe_properties(protocol);
-            describe_models(protocol);
-            describe_bugs(protocol);
+            describe_checks(protocol);
         } else {
-            print_properties(protocol);
-            print_models(protocol, Depth::Default);
-            print_models(protocol, Depth::Deep);
-            print_bugs(protocol);
-            let advice =
-                "--details adds the meaning of each property, and a description of each model.";
-            println!("\n{}", fit(advice));
+            let tables = [
+                property_table(protocol),
+                model_table(protocol, Depth::Default),
+                model_table(protocol, Depth::Deep),
+                bug_table(protocol),
+            ]
+            .concat();
+            if tables.lines().count() <= TABLE_LINES_MAX {
+                print(tables);
+            } else {
+                print_names(protocol);
+            }
+            let advice = format!(
+                "`list {}/NAME` describes one model or seeded bug, and --details describes all.",
+                protocol.name
+            );
+            outln!("\n{}", fit(&advice));
         }
         print_next_commands(protocol, traces);
     } else {
@@ -68,9 +81,9 @@ pub(super) fn list(
             Column::left("protocol").fitting(names),
             Column::left("description"),
         ]);
-        print!("{}", table.header());
+        print(table.header());
         for protocol in protocols {
-            print!("{}", table.row(&[protocol.name, protocol.summary]));
+            print(table.row(&[protocol.name, protocol.summary]));
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -137,7 +150,30 @@ fn properties(protocol: &Suite) -> [(&'static str, BTreeMap<&'static str, Listed
     [("Safety", safety), ("Liveness", liveness)]
 }
 
-fn print_properties(protocol: &Suite) {
+/// Prints the names of a protocol's properties, models and seeded bugs.
+fn print_names(protocol: &Suite) {
+    outln!();
+    let print_list = |title: &str, names: Vec<String>| {
+        if !names.is_empty() {
+            print(wrap(title, "  ", &names.join(", "), width()));
+        }
+    };
+    for (kind, properties) in properties(protocol) {
+        let names = properties.keys().map(|name| format!("{name:?}"));
+        print_list(&format!("{kind}: "), names.collect());
+    }
+    let is_large = |check: &&Check| check.is_long || check.depth == Depth::Deep;
+    let (large, small): (Vec<&Check>, _) = protocol.models.iter().partition(is_large);
+    let mut models: Vec<String> = small.into_iter().map(Check::name).collect();
+    models.extend((!large.is_empty()).then(|| format!("and {} larger ones", large.len())));
+    print_list("Models: ", models);
+    print_list(
+        "Seeded bugs: ",
+        protocol.bugs.iter().map(bug_name).collect(),
+    );
+}
+
+fn property_table(protocol: &Suite) -> String {
     let mut rows = Vec::new();
     for (kind, properties) in properties(protocol) {
         for (name, listed) in properties {
@@ -155,17 +191,15 @@ fn print_properties(protocol: &Suite) {
         Column::right("models"),
         Column::left("seeded bugs that violate it"),
     ]);
-    print!("\n{}", table.header());
-    for row in rows {
-        print!("{}", table.row(&row));
-    }
+    let rows: String = rows.iter().map(|row| table.row(row)).collect();
+    format!("\n{}{rows}", table.header())
 }
 
-fn print_models(protocol: &Suite, depth: Depth) {
+fn model_table(protocol: &Suite, depth: Depth) -> String {
     let all = protocol.models.iter();
     let checks: Vec<&Check> = all.filter(|check| check.depth == depth).collect();
     if checks.is_empty() {
-        return;
+        return String::new();
     }
     let rows = checks.iter().map(|check| bounds_of(&check.model()));
     let bounds = BoundColumns::new(rows.collect());
@@ -175,7 +209,7 @@ fn print_models(protocol: &Suite, depth: Depth) {
         Depth::Deep => [name_column("deep model", names), Column::right("")],
     };
     let table = Table::new(first_columns.into_iter().chain(bounds.columns()));
-    print!("\n{}", table.header());
+    let mut text = format!("\n{}", table.header());
     let mut has_subsumed = false;
     for (index, check) in checks.iter().enumerate() {
         let states = match (check.expected, depth) {
@@ -189,22 +223,23 @@ fn print_models(protocol: &Suite, depth: Depth) {
         };
         let mut cells = vec![check.name(), states];
         cells.extend(bounds.cells(index));
-        print!("{}", table.row(&cells));
+        text += &table.row(&cells);
     }
-    print!("\n{}", bounds.legend());
+    text += &format!("\n{}", bounds.legend());
     if has_subsumed {
-        print_subsumption_note();
+        text += &labelled("", SUBSUMPTION_NOTE);
     }
     let scenarios = checks.iter().filter(|check| check.is_scenario());
     let scenarios: Vec<String> = scenarios.map(|check| check.name()).collect();
     if depth == Depth::Deep {
-        print_wrapped("", "A deep model is checked only by name, or with --deep.");
+        text += &labelled("", "A deep model is checked only by name, or with --deep.");
     } else if !scenarios.is_empty() {
-        print_wrapped(
-            "scenarios (scripts with a little branching): ",
+        text += &labelled(
+            "scenarios (scripts with few choices): ",
             &scenarios.join(", "),
         );
     }
+    text
 }
 
 /// The name of a seeded bug, with a remark if it is checked only on request.
@@ -215,30 +250,31 @@ fn bug_name(bug: &Check) -> String {
     }
 }
 
-fn print_bugs(protocol: &Suite) {
+fn bug_table(protocol: &Suite) -> String {
     if protocol.bugs.is_empty() {
-        return;
+        return String::new();
     }
     let table = Table::new([
         name_column("seeded bug", protocol.bugs.iter().map(bug_name)),
         Column::right("steps"),
         Column::left("description"),
     ]);
-    print!("\n{}", table.header());
+    let mut text = format!("\n{}", table.header());
     for bug in &protocol.bugs {
         let steps = match bug.expected {
             Expected::Violates { steps, .. } => steps.map(|steps| steps.to_string()),
             Expected::Unpinned | Expected::Holds(_) => None,
         };
         let cells = [bug_name(bug), steps.unwrap_or_default(), bug.summary()];
-        print!("{}", table.row(&cells));
+        text += &table.row(&cells);
     }
+    text
 }
 
 fn describe_properties(protocol: &Suite) {
     for (kind, properties) in properties(protocol) {
         if !properties.is_empty() {
-            println!("\n{kind} properties");
+            outln!("\n{kind} properties");
         }
         for (name, listed) in properties {
             print_entry(name, &[listed.meaning, &listed.evidence()]);
@@ -246,7 +282,7 @@ fn describe_properties(protocol: &Suite) {
     }
 }
 
-fn describe_models(protocol: &Suite) {
+fn describe_checks(protocol: &Suite) {
     let mut models: Vec<&Check> = Vec::new();
     let mut scenarios = Vec::new();
     let mut deep = Vec::new();
@@ -259,43 +295,40 @@ fn describe_models(protocol: &Suite) {
     }
     for (title, checks) in [
         ("Models", models),
-        ("Scenarios: scripts with a little branching", scenarios),
+        ("Scenarios: scripts with few choices", scenarios),
         ("Deep models: checked only by name, or with --deep", deep),
+        ("Seeded bugs", protocol.bugs.iter().collect()),
     ] {
         if !checks.is_empty() {
-            println!("\n{title}");
+            outln!("\n{title}");
         }
-        for check in checks {
-            let model = check.model();
-            let name = match (check.expected, check.depth) {
-                (Expected::Holds(size), Depth::Default) => {
-                    format!("{} ({})", model.name(), size_in_words(size))
-                }
-                // Ordinary test runs do not confirm the size of a deep model.
-                _ => model.name().to_owned(),
-            };
-            let bounds = format!("Bounds: {}.", model.bounds().join("; "));
-            print_entry(&name, &[model.summary(), &bounds]);
-        }
+        checks.into_iter().for_each(describe);
     }
 }
 
-fn describe_bugs(protocol: &Suite) {
-    if !protocol.bugs.is_empty() {
-        println!("\nSeeded bugs");
-    }
-    for bug in &protocol.bugs {
-        let Expected::Violates { property, steps } = bug.expected else {
-            continue;
-        };
-        let length = match steps {
-            None => String::new(),
-            Some(0) => " from the initial state".to_owned(),
-            Some(1) => " in 1 step".to_owned(),
-            Some(count) => format!(" in {count} steps"),
-        };
-        let violation = format!("Violates \"{property}\"{length}.");
-        print_entry(&bug_name(bug), &[&bug.summary(), &violation]);
+/// Describes a model with its bounds, or a seeded bug with the property that it violates.
+fn describe(check: &Check) {
+    let model = check.model();
+    let name = match (check.expected, check.depth) {
+        (Expected::Violates { property, steps }, _) => {
+            let length = match steps {
+                None => String::new(),
+                Some(0) => " from the initial state".to_owned(),
+                Some(1) => " in 1 step".to_owned(),
+                Some(count) => format!(" in {count} steps"),
+            };
+            let violation = format!("Violates \"{property}\"{length}.");
+            return print_entry(&bug_name(check), &[model.summary(), &violation]);
+        }
+        (Expected::Holds(size), Depth::Default) => {
+            format!("{} ({})", model.name(), size_in_words(size))
+        }
+        // Ordinary test runs do not confirm the size of a deep model.
+        _ => model.name().to_owned(),
+    };
+    print_entry(&name, &[model.summary()]);
+    for bound in model.bounds() {
+        print_wrapped(&format!("{DETAIL}- "), &bound);
     }
 }
 
@@ -307,14 +340,14 @@ fn print_next_commands(protocol: &Suite, traces: Option<&Path>) {
     let example = first.name();
     let stored = traces.and_then(|folder| stored_trace(folder, protocol.name, &example));
     let target = if let Some(file) = stored {
-        println!("\nTo print the stored counterexample of a seeded bug, or to step through it:");
+        outln!("\nTo print the stored counterexample of a seeded bug, or to step through it:");
         quoted(&file.to_string_lossy())
     } else {
-        println!("\nTo find the counterexample of a seeded bug, and print it or step through it:");
+        outln!("\nTo find the counterexample of a seeded bug, and print it or step through it:");
         format!("{} {}", quoted(protocol.name), quoted(&example))
     };
     for command in ["trace", "explore"] {
-        println!("  {} {command} {target}", program());
+        outln!("  {} {command} {target}", program());
     }
 }
 

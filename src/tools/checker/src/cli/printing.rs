@@ -1,7 +1,9 @@
 //! The formatting that several commands share.
 
 use quorate_drawing::code::Sources;
-use quorate_drawing::terminal::{Column, fit, labelled};
+use quorate_drawing::terminal::{Column, INDENT, fit, labelled, width};
+use quorate_drawing::text::wrap;
+use quorate_text::output::{notify, print};
 
 use crate::check::{Check, Expected, Size, Suite};
 use crate::cli::program;
@@ -10,15 +12,45 @@ use crate::error::CheckError;
 
 /// A longer name does not widen its column, but gets a line of its own.
 const NAME_MAX: usize = 24;
+/// The column in which the lines of a verdict begin, after their labels.
+const LABEL_WIDTH: usize = 13;
 
 /// Prints a label and a text beside it, within the width of the terminal.
 pub(super) fn print_wrapped(label: &str, text: &str) {
-    print!("{}", labelled(label, text));
+    print(labelled(label, text));
+}
+
+/// Prints some clauses beside a label, as many on a line as fit there whole.
+pub(super) fn print_clauses(label: &str, clauses: &[String]) {
+    let room = width().saturating_sub(LABEL_WIDTH);
+    let mut lines: Vec<String> = Vec::new();
+    for clause in clauses {
+        match lines.last_mut() {
+            Some(line) if line.len() + 2 + clause.len() <= room => *line += &format!("; {clause}"),
+            Some(_) | None => lines.push(clause.clone()),
+        }
+    }
+    print_items(label, &lines);
+}
+
+/// Prints some items beside a label, each on a line of its own.
+pub(super) fn print_items(label: &str, items: &[String]) {
+    let mut label = format!("  {label}");
+    let continued = " ".repeat(LABEL_WIDTH + 2);
+    for item in items {
+        let first = format!("{:LABEL_WIDTH$}", std::mem::take(&mut label));
+        print(wrap(&first, &continued, item, width()));
+    }
+}
+
+/// Prints news about a search that is under way, on standard error.
+pub(super) fn print_news(news: &str) {
+    notify(labelled(INDENT, news).trim_end());
 }
 
 /// Prints an error after the name of the program, within the width of the terminal.
 pub(super) fn print_error(error: &str) {
-    eprintln!("{}", fit(&format!("{}: {error}", program())));
+    notify(fit(&format!("{}: {error}", program())));
 }
 
 /// Says so if the file of a suite lacks the function that a seeded bug claims to change.
@@ -58,13 +90,8 @@ pub(super) fn states_cell(states: usize, is_subsumed: bool) -> String {
 }
 
 /// Explains the mark of [`states_cell`].
-pub(super) fn print_subsumption_note() {
-    print_wrapped(
-        "*   ",
-        "by subsumption: counts only the states with the largest sets of messages, which cover the \
-         rest",
-    );
-}
+pub(super) const SUBSUMPTION_NOTE: &str = "* not counting the states that quorate skips, because another differs from them only by \
+     having more messages in flight";
 
 pub(super) fn no_verdict(protocol: &Suite, check: &Check, error: &CheckError) -> String {
     format!("{}/{} has no verdict: {error}", protocol.name, check.name())

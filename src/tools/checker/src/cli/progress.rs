@@ -1,16 +1,14 @@
 //! Shows the progress of a search on standard error.
 
-use std::sync::atomic::Ordering;
 use std::sync::{Once, OnceLock};
 use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use quorate_checker_core::tooling::resident_megabytes;
-use quorate_drawing::terminal::{INDENT, labelled};
 
 use crate::check::{Check, Expected, Size};
-use crate::cli::interrupt::{stop_on_interrupt, unless};
-use crate::cli::printing::thousands;
+use crate::cli::interrupt::{stop, stop_on_signals, unless_stopped};
+use crate::cli::printing::{print_news, thousands};
 use crate::engine::{Progress, Violation, Watch};
 
 /// The time before the first line of progress is printed, if standard error is not a terminal.
@@ -35,7 +33,7 @@ fn print_advice_if_due(bar: &ProgressBar) {
     if let Some((advice, due)) = ADVICE.get()
         && *due <= Instant::now()
     {
-        PRINTED.call_once(|| bar.suspend(|| eprint!("{}", labelled(INDENT, advice))));
+        PRINTED.call_once(|| bar.suspend(|| print_news(advice)));
     }
 }
 
@@ -88,7 +86,7 @@ impl<'a> Display<'a> {
                 "{}: starting anew with quorate's own search, {reason}.",
                 self.model
             );
-            self.bar.suspend(|| eprint!("{}", labelled(INDENT, &news)));
+            self.bar.suspend(|| print_news(&news));
         }
         let is_news = |found: &Violation| {
             self.announced
@@ -108,7 +106,7 @@ impl<'a> Display<'a> {
         };
         let Self { model, bar, .. } = self;
         let news = format!("{model}: a property is violated. {next}.");
-        bar.suspend(|| eprint!("{}", labelled(INDENT, &news)));
+        bar.suspend(|| print_news(&news));
     }
 
     pub(super) fn update(&mut self, progress: &Progress) {
@@ -140,7 +138,7 @@ impl<'a> Display<'a> {
             self.due = now + now.min(PAUSE_MAX);
             let share = total.map(|total| format!(", {}%", progress.unique * 100 / total.max(1)));
             let line = format!("{}: {figures}{}", self.model, share.unwrap_or_default());
-            eprint!("{}", labelled(INDENT, &line));
+            print_news(&line);
             return;
         }
         self.due = now + REFRESH;
@@ -160,7 +158,7 @@ impl<'a> Display<'a> {
 /// The result of [`watched`].
 pub(super) struct Watched<T> {
     pub(super) found: T,
-    /// True if the user has pressed Ctrl-C.
+    /// True if a signal has stopped the search.
     pub(super) was_stopped: bool,
 }
 
@@ -170,15 +168,15 @@ pub(super) fn watched<T>(
     check: &Check,
     search: impl FnOnce(&mut Watch<'_>) -> T,
 ) -> Result<Watched<T>, String> {
-    let stopped = stop_on_interrupt()?;
+    stop_on_signals()?;
     let bar = shared_bar();
     let mut display = Display::new(&bar, check.name(), check.expected);
     let found = search(&mut |progress| {
         display.announce(progress);
         display.update(progress);
-        unless(&stopped)
+        unless_stopped()
     });
-    let was_stopped = stopped.swap(true, Ordering::Relaxed);
+    let was_stopped = stop();
     Ok(Watched { found, was_stopped })
 }
 

@@ -3,6 +3,8 @@
 use std::process::ExitCode;
 
 use quorate_drawing::terminal::{Column, Table};
+use quorate_text::outln;
+use quorate_text::output::print;
 
 use crate::check::{Check, Count, Depth, Expected, Reductions, Suite};
 use crate::cli::printing::name_column;
@@ -20,12 +22,12 @@ pub(super) fn reductions(
         check.depth == Depth::Default && !matches!(check.expected, Expected::Violates { .. })
     };
     for (protocol, checks) in selection.checks(registry, is_wanted)? {
-        println!("\n{}", protocol.name);
+        outln!("\n{}", protocol.name);
         let table = table(&checks);
-        print!("{}", table.header());
+        print(table.header());
         for check in checks {
             check.model().validate()?;
-            print!("{}", table.row(&cells(&check.reductions(states_max))));
+            print(table.row(&cells(&check.reductions(states_max))));
         }
     }
     Ok(ExitCode::SUCCESS)

@@ -1,7 +1,7 @@
 //! The tables that `check` and `simulate` print: one row for each model or seeded bug.
 //!
 //! A row is printed as soon as its check ends, so the layout depends only on what the checks
-//! declare. With `--details`, each row is replaced by the paragraph of `verdict.rs`.
+//! declare. With `--details`, or if there is only one row, `verdict.rs` prints each verdict instead.
 
 pub(super) mod bound_columns;
 
@@ -10,16 +10,16 @@ use std::path::Path;
 use quorate_checker_core::tooling::{BoundsSummary, Scaling};
 use quorate_drawing::terminal::{Column, INDENT, Table};
 use quorate_drawing::text;
+use quorate_text::outln;
+use quorate_text::output::print;
 
 use crate::check::{Check, Report};
 use crate::cli::printing::{
-    name_column, print_subsumption_note, print_wrapped, states_cell, states_column, thousands,
+    SUBSUMPTION_NOTE, name_column, print_wrapped, states_cell, states_column, thousands,
 };
 use crate::cli::results::bound_columns::{BoundColumns, bounds_of};
 use crate::cli::saved_traces::print_next_commands;
-use crate::cli::verdict::{
-    Shown, is_bug, print_failure, print_notes, print_paragraph, result, size,
-};
+use crate::cli::verdict::{Shown, is_bug, print_failure, print_notes, print_verdict, result, size};
 use crate::engine::Verdict;
 
 /// The index of the column `result`.
@@ -49,13 +49,10 @@ pub(super) struct Results<'a> {
 /// The facts about a printed row that the notes below the table depend on.
 struct Row {
     name: String,
-    is_violated: bool,
     is_subsumed: bool,
     is_scenario: bool,
     /// The name of the specification that the model refines.
     specification: Option<String>,
-    /// The same claim with its limits, as in [`Report::refines`].
-    refines: Vec<String>,
 }
 
 impl<'a> Results<'a> {
@@ -93,26 +90,31 @@ impl<'a> Results<'a> {
         self.rows.len() == self.checks.len()
     }
 
+    fn is_table(&self) -> bool {
+        self.checks.len() > 1 && !self.shown.details
+    }
+
     /// Prints the result of the next check. `saved` is the file of its counterexample.
     pub(super) fn print(&mut self, report: &Report, saved: Option<&Path>) {
         let check = self.checks[self.rows.len()];
-        if self.shown.details {
-            if self.needs_header {
-                println!();
-            }
-            print_paragraph(check, report);
-        } else {
+        if self.is_table() {
             if self.needs_header {
                 self.table.widen(RESULT_COLUMN, &result(report));
-                print!("\n{}", self.table.header());
+                let gap = if self.rows.is_empty() { "" } else { "\n" };
+                print(format_args!("{gap}{}", self.table.header()));
             }
-            print!("{}", self.table.row(&self.cells(check, report)));
+            print(self.table.row(&self.cells(check, report)));
             if let Some(reason) = &report.mismatch {
                 print_wrapped(INDENT, reason);
             }
             if is_bug(report.expected) && report.refuted.is_none() {
                 print_wrapped(INDENT, &format!("no violation in {}", size(report)));
             }
+        } else {
+            if !self.rows.is_empty() {
+                outln!();
+            }
+            print_verdict(check, report, self.shown);
         }
         print_notes(report, self.shown);
         print_failure(report);
@@ -121,18 +123,16 @@ impl<'a> Results<'a> {
         let is_told = report.mismatch.is_some() || matches!(self.method, Method::Simulation(_));
         let counterexample = report.counterexample.as_ref().filter(|_| is_told);
         if let Some(counterexample) = counterexample {
-            print!("\n{}", text::counterexample(counterexample));
+            print(format_args!("\n{}", text::counterexample(counterexample)));
             saved.inspect(|file| print_next_commands(file));
         }
         self.needs_header = counterexample.is_some();
         let specification = check.model().refined_specification().map(str::to_owned);
         self.rows.push(Row {
             name: check.name(),
-            is_violated: matches!(report.verdict, Verdict::Violation { .. }),
             is_subsumed: report.cores.is_some(),
             is_scenario: report.is_scenario,
             specification: specification.filter(|_| !report.refines.is_empty()),
-            refines: report.refines.clone(),
         });
     }
 
@@ -157,37 +157,22 @@ impl<'a> Results<'a> {
 
     /// Prints the notes below the table, for the rows that it has so far.
     pub(super) fn finish(self) {
-        let Some(bounds) = self.bounds.as_ref().filter(|_| !self.shown.details) else {
+        let is_printed = self.is_table() && !self.rows.is_empty();
+        let Some(bounds) = self.bounds.as_ref().filter(|_| is_printed) else {
             return;
         };
-        let is_subsumed = self.rows.iter().any(|row| row.is_subsumed);
-        let is_lone_violation =
-            self.checks.len() == 1 && self.rows.iter().all(|row| row.is_violated);
-        if self.rows.is_empty() || is_lone_violation && !is_subsumed {
-            return;
-        }
-        println!();
-        if !is_lone_violation {
-            print!("{}", bounds.legend());
-        }
-        if is_subsumed {
-            print_subsumption_note();
+        print(format_args!("\n{}", bounds.legend()));
+        if self.rows.iter().any(|row| row.is_subsumed) {
+            print_wrapped("", SUBSUMPTION_NOTE);
         }
         let scenarios = self.names(|row| row.is_scenario);
         if !scenarios.is_empty() {
-            print_wrapped("scenarios (scripts with a little branching): ", &scenarios);
+            print_wrapped("scenarios (scripts with few choices): ", &scenarios);
         }
         self.print_specifications();
     }
 
     fn print_specifications(&self) {
-        let first = &self.rows[0];
-        if self.rows.iter().all(|row| row.refines == first.refines) {
-            for claim in &first.refines {
-                print_wrapped("refines: ", claim);
-            }
-            return;
-        }
         let mut specifications: Vec<&String> = self
             .rows
             .iter()
@@ -206,7 +191,7 @@ impl<'a> Results<'a> {
                 self.names(refines_it)
             };
             let claim = format!("{name}.spec, in {models}, with the limits that --details names");
-            print_wrapped("refines: ", &claim);
+            print_wrapped("the code follows ", &claim);
         }
     }
 

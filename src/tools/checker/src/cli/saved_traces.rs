@@ -6,16 +6,16 @@ use std::{fs, io};
 
 use quorate_drawing::terminal::fit;
 use quorate_drawing::text::{head, with_single_spaces};
+use quorate_text::outln;
+use quorate_text::output::notify;
 
 use crate::check::{Check, Suite};
 use crate::cli::printing::{print_error, print_wrapped};
 use crate::cli::program;
+use crate::cli::totals::Status;
 use crate::presentation::export::file_name;
 use crate::traces::origin::quoted;
 use crate::traces::saved_trace::{self, Ending, ReplayError, Replayed};
-
-/// The exit status of `replay` if a step has become impossible.
-const DIFFERS: u8 = 3;
 
 /// The reason why a saved counterexample cannot be opened.
 #[derive(Debug, thiserror::Error)]
@@ -87,9 +87,9 @@ pub(super) fn print_next_commands(file: &Path) {
     let file = quoted(&file.to_string_lossy());
     let program = program();
     let advice = "The counterexample is saved. To see all its steps, and to try it after a change:";
-    println!("\n{}", fit(advice));
-    println!("    {program} explore {file}");
-    println!("    {program} replay {file}");
+    outln!("\n{}", fit(advice));
+    outln!("    {program} explore {file}");
+    outln!("    {program} replay {file}");
 }
 
 /// Reads a saved counterexample, and takes its steps in the model that its first line names.
@@ -134,7 +134,7 @@ pub(super) fn warn_of_changes(replayed: &Replayed) {
     if replayed.first_change.is_some() || replayed.obstacle.is_some() {
         let warning =
             format!("The code, or the file, has changed since this run was saved. {replayed}");
-        eprintln!("{}", fit(&warning));
+        notify(fit(&warning));
     }
 }
 
@@ -144,18 +144,16 @@ pub(super) fn warn_of_changes(replayed: &Replayed) {
 ///
 /// If a file cannot be read, or is no trace of a model in the registry.
 pub(crate) fn replay_traces(registry: &[Suite], files: &[PathBuf]) -> Result<ExitCode, OpenError> {
-    let mut endings = Vec::new();
+    let mut status = Status::AsExpected;
     for file in files {
         let (_, replayed) = open(registry, file)?;
-        println!("{}", file.display());
+        outln!("{}", file.display());
         print_wrapped("    ", &replayed.to_string());
-        endings.push(replayed.ending);
+        status = status.max(match replayed.ending {
+            Ending::Passes => Status::AsExpected,
+            Ending::Differs { .. } => Status::Inconclusive,
+            Ending::Fails => Status::Failed,
+        });
     }
-    Ok(if endings.contains(&Ending::Fails) {
-        ExitCode::FAILURE
-    } else if endings.iter().all(|ending| *ending == Ending::Passes) {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::from(DIFFERS)
-    })
+    Ok(status.into())
 }

@@ -11,14 +11,18 @@ use quorate_checker_core::tooling::Scaling;
 use quorate_drawing::suggestions::nearest;
 use quorate_drawing::terminal::{Column, INDENT, Table, fit};
 use quorate_simulation::{Failure, Options, Simulated, Tally};
+use quorate_text::outln;
+use quorate_text::output::print;
 
 use crate::check::{Check, RUNS_MIN, Sampling, Suite};
 use crate::cli::explore::{self, Address, listen, serve};
-use crate::cli::printing::{no_verdict, print_wrapped, thousands};
+use crate::cli::interrupt::{is_stopped, stop_on_signals};
+use crate::cli::printing::{no_verdict, print_news, print_wrapped, thousands};
 use crate::cli::results::{Method, Results};
 use crate::cli::saved_traces::save;
 use crate::cli::selection::{SelectError, UnknownName, find, names, select};
-use crate::cli::verdict::{CAUGHT, ERROR, NOT_CAUGHT, Shown, VIOLATION};
+use crate::cli::totals::Status;
+use crate::cli::verdict::{CAUGHT, ERROR, INCONCLUSIVE, NOT_CAUGHT, Shown, VIOLATION};
 use crate::engine::Verdict;
 use crate::presentation::explorer::{Catalogue, Session};
 
@@ -140,7 +144,7 @@ impl SystemTable {
         specification: Option<String>,
     ) {
         if std::mem::take(&mut self.needs_header) {
-            print!("{}", self.table.header());
+            print(self.table.header());
         }
         self.has_specification |= specification.is_some();
         let runs = thousands(usize::try_from(runs).unwrap_or(usize::MAX));
@@ -152,13 +156,13 @@ impl SystemTable {
             &seconds,
             &specification.unwrap_or_default(),
         ];
-        print!("{}", self.table.row(&cells));
+        print(self.table.row(&cells));
     }
 
     /// Prints the notes below the table. `nodes` is the number of members that the user has chosen.
     fn finish(self, nodes: Option<usize>) {
         if self.has_bounds || nodes.is_some() {
-            println!();
+            outln!();
         }
         if let Some(nodes) = nodes {
             let size = format!("{nodes}, unless the protocol needs more");
@@ -184,7 +188,7 @@ impl SystemTable {
 }
 
 impl Simulate {
-    /// Runs the command. As for `check`, the exit status is 1 if some result is not as expected.
+    /// Runs the command. Its exit status is as for `check`.
     pub(super) fn run(
         mut self,
         registry: &[Suite],
@@ -199,19 +203,30 @@ impl Simulate {
         let is_system = |one: &Chosen<'_>| matches!(one, Chosen::SystemUnderTest(_));
         let has_systems = chosen.iter().any(is_system);
         let mut table = SystemTable::new(&names);
-        let mut is_all_well = true;
+        let mut status = Status::AsExpected;
+        // The Explorer serves until Ctrl-C, which must then end the process.
+        if self.explore.is_none() {
+            stop_on_signals()?;
+        }
         for (index, one) in chosen.into_iter().enumerate() {
             if index > 0 && !is_system(&one) {
-                println!();
+                outln!();
             }
-            is_all_well &= match one {
+            status = status.max(match one {
                 Chosen::SystemUnderTest(system) => self.run_system(system, &mut table)?,
                 Chosen::Named(protocol, check) => self.run_models(registry, protocol, &[check])?,
                 Chosen::Protocol(protocol) => self.run_protocol(registry, protocol)?,
-            };
+            });
+            if is_stopped() {
+                break;
+            }
         }
         table.finish(self.nodes.filter(|_| has_systems));
-        Ok(ExitCode::from(u8::from(!is_all_well)))
+        if is_stopped() {
+            outln!("Stopped by a signal, before all runs were taken.");
+            status = status.max(Status::Inconclusive);
+        }
+        Ok(status.into())
     }
 
     /// Reads `SYSTEM/BUG` as two names. [`select`] does the same for the protocols of the registry.
@@ -295,8 +310,8 @@ impl Simulate {
     }
 
     /// Simulates the models of a protocol that can have the size that is asked for, and names the
-    /// others. Returns true if each verdict is the expected one.
-    fn run_protocol(&self, registry: &[Suite], protocol: &Suite) -> Result<bool, String> {
+    /// others.
+    fn run_protocol(&self, registry: &[Suite], protocol: &Suite) -> Result<Status, String> {
         let mut checks = Vec::new();
         let mut skipped = Vec::new();
         let mut first_refusal = None;
@@ -318,30 +333,33 @@ impl Simulate {
                 protocol.name
             ));
         }
-        let is_all_well = self.run_models(registry, protocol, &checks)?;
-        if let Some(error) = first_refusal.filter(|_| is_all_well) {
+        let status = self.run_models(registry, protocol, &checks)?;
+        if let Some(error) = first_refusal.filter(|_| status == Status::AsExpected) {
             print_wrapped("not simulated: ", &skipped.join(", "));
             print_wrapped("first reason: ", &error.to_string());
         }
-        Ok(is_all_well)
+        Ok(status)
     }
 
-    /// Simulates some models, which share the time, up to the first unexpected verdict. Returns
-    /// true if there is none.
+    /// Simulates some models, which share the time, up to the first unexpected verdict.
     fn run_models(
         &self,
         registry: &[Suite],
         protocol: &Suite,
         checks: &[&Check],
-    ) -> Result<bool, String> {
+    ) -> Result<Status, String> {
         let count = u32::try_from(checks.len()).unwrap_or(u32::MAX);
         let time = Duration::from_secs(self.seconds) / count;
-        print_wrapped("", &protocol.title());
+        if checks.len() > 1 {
+            print_wrapped("", &protocol.title());
+            outln!();
+        }
         let sampling = Sampling {
             size: self.size(),
             time: Some(time),
             keeps_going: self.keep_going,
-            announce: |run| eprintln!("    seed {} fails.", run.seed),
+            announce: |run| print_news(&format!("seed {} fails.", run.seed)),
+            is_stopped,
             ..Sampling::of(self.seeds())
         };
         let shown = Shown {
@@ -349,7 +367,7 @@ impl Simulate {
             coverage: self.details,
         };
         let mut results = Results::new(checks.to_vec(), Method::Simulation(self.size()), shown);
-        let mut outcome = Ok(true);
+        let mut outcome = Ok(Status::AsExpected);
         let mut saved = None;
         for check in checks {
             outcome = check
@@ -359,9 +377,9 @@ impl Simulate {
                     let trace = report.trace.as_ref();
                     saved = trace.and_then(|trace| save(None, protocol.name, &report.model, trace));
                     results.print(&report, saved.as_deref());
-                    report.mismatch.is_none()
+                    Status::of(&report)
                 });
-            if outcome != Ok(true) {
+            if outcome != Ok(Status::AsExpected) || is_stopped() {
                 break;
             }
         }
@@ -378,9 +396,12 @@ impl Simulate {
         self.explore.map(|named| Address { named, flag })
     }
 
-    /// Runs the seeds of a system under test, and prints its verdict. Returns true if that is the
-    /// expected one.
-    fn run_system(&self, system: &dyn Simulated, table: &mut SystemTable) -> Result<bool, String> {
+    /// Runs the seeds of a system under test, and prints its verdict.
+    fn run_system(
+        &self,
+        system: &dyn Simulated,
+        table: &mut SystemTable,
+    ) -> Result<Status, String> {
         let name = system.name();
         let proved = system
             .prove()
@@ -413,21 +434,25 @@ impl Simulate {
                     break;
                 }
             }
-            if started.elapsed() >= Duration::from_secs(self.seconds) {
+            if started.elapsed() >= Duration::from_secs(self.seconds) || is_stopped() {
                 break;
             }
         }
         let missing = tally.missing();
         let gap = (!missing.is_empty()).then(|| format!("never happened: {}", missing.join(", ")));
         // A cluster of a given size may be unable to have some of a protocol's rare events.
-        let is_excused = runs < RUNS_MIN || self.nodes.is_some();
+        let is_excused = runs < RUNS_MIN || self.nodes.is_some() || is_stopped();
         let is_too_tame = gap.is_some() && !is_excused;
-        let result = match (is_bug, failures) {
-            (true, 0) => NOT_CAUGHT.to_owned(),
-            (true, _) => CAUGHT.to_owned(),
-            (false, 0) if is_too_tame => ERROR.to_owned(),
-            (false, 0) => Verdict::PassRandomRuns { runs }.to_string(),
-            (false, _) => VIOLATION.to_owned(),
+        let (result, status) = match (is_bug, failures) {
+            (true, 0) if is_stopped() => (INCONCLUSIVE.to_owned(), Status::Inconclusive),
+            (true, 0) => (NOT_CAUGHT.to_owned(), Status::Failed),
+            (true, _) => (CAUGHT.to_owned(), Status::AsExpected),
+            (false, 0) if is_too_tame => (ERROR.to_owned(), Status::Failed),
+            (false, 0) => (
+                Verdict::PassRandomRuns { runs }.to_string(),
+                Status::AsExpected,
+            ),
+            (false, _) => (VIOLATION.to_owned(), Status::Failed),
         };
         let has_passed = !is_bug && failures == 0;
         let refined = proved.filter(|_| has_passed);
@@ -443,7 +468,7 @@ impl Simulate {
             print_wrapped(INDENT, &format!("failing runs: {failures}"));
         }
         if !has_passed {
-            return Ok(is_bug && failures > 0);
+            return Ok(status);
         }
         table.has_bounds = true;
         if let Some(gap) = gap {
@@ -452,16 +477,16 @@ impl Simulate {
         if self.details {
             print_wrapped("    happened: ", &tally.to_string());
         }
-        Ok(!is_too_tame)
+        Ok(status)
     }
 
     /// Prints the shrunk failure of a system under test, and opens it in the Explorer if that is
     /// asked for.
     fn show(&self, protocol: &str, failure: Failure) -> Result<(), String> {
-        println!("\n{}", fit(&failure.to_string()));
+        outln!("\n{}", fit(&failure.to_string()));
         let Some(address) = self.address() else {
             let seed = failure.seed;
-            println!("\nTo step through the run, add: --from {seed} --explore");
+            outln!("\nTo step through the run, add: --from {seed} --explore");
             return Ok(());
         };
         if let Some(path) = failure.path {

@@ -4,10 +4,13 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use quorate_drawing::{Counterexample, svg, text};
+use quorate_text::outln;
+use quorate_text::output::print;
 
 use crate::check::{Check, Expected, Suite};
 use crate::cli::arguments::TraceFormat;
-use crate::cli::printing::{no_verdict, warn_of_unknown_function};
+use crate::cli::printing::{no_verdict, print_error, warn_of_unknown_function};
+use crate::cli::totals::Status;
 use crate::cli::{progress, saved_traces};
 use crate::presentation::export::json;
 use crate::traces::counterexample::describe;
@@ -22,12 +25,9 @@ pub(super) fn of_file(
     let (_, replayed) = saved_traces::open(registry, file)?;
     saved_traces::warn_of_changes(&replayed);
     if let TraceFormat::Steps = format {
-        print!(
-            "{}",
-            saved_steps::write(&replayed.steps, &replayed.run.protocol)
-        );
+        print(saved_steps::write(&replayed.steps, &replayed.run.protocol));
     } else {
-        print(&replayed.run, format);
+        print_run(&replayed.run, format);
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -35,7 +35,7 @@ pub(super) fn of_file(
 pub(super) fn fault_free((protocol, check): (&Suite, &Check), format: TraceFormat) -> ExitCode {
     let model = check.model();
     let (path, violated) = good_run::run(&model);
-    print(
+    print_run(
         &describe(protocol.name, &model, violated, &path, Source::Given),
         format,
     );
@@ -54,7 +54,8 @@ pub(super) fn trace(
     } else {
         let search = progress::watched(check, |watch| check.watched_trace(protocol.name, watch))?;
         if search.was_stopped && matches!(search.found, Ok(None)) {
-            return Err("the search was stopped before it had a trace".to_owned());
+            print_error("the search was stopped before it had a trace");
+            return Ok(Status::Inconclusive.into());
         }
         if let (Expected::Violates { property, .. }, Ok(None)) = (check.expected, &search.found) {
             return Err(format!(
@@ -75,18 +76,18 @@ pub(super) fn trace(
              {name}; ask for one of its properties with --property"
             ),
         })?;
-    print(&trace.data, format);
+    print_run(&trace.data, format);
     Ok(ExitCode::SUCCESS)
 }
 
-fn print(run: &Counterexample, format: TraceFormat) {
+fn print_run(run: &Counterexample, format: TraceFormat) {
     match format {
         TraceFormat::Diagram => {
-            print!("{}", text::counterexample(run));
-            println!("\nFor every step with all its effects, add `--format steps`.");
+            print(text::counterexample(run));
+            outln!("\nFor every step with all its effects, add `--format steps`.");
         }
-        TraceFormat::Steps => print!("{}", text::page(run)),
-        TraceFormat::Svg => print!("{}", svg::file(run)),
-        TraceFormat::Json => println!("{}", json(run)),
+        TraceFormat::Steps => print(text::page(run)),
+        TraceFormat::Svg => print(svg::file(run)),
+        TraceFormat::Json => outln!("{}", json(run)),
     }
 }

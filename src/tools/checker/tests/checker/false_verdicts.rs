@@ -653,7 +653,8 @@ fn the_verdict_names_every_bound() {
         report.bounds,
         [
             "3 nodes, and 1 client with 1 request",
-            "at most 1 crash of {n1, n2}, any message may be lost, repeated or late",
+            "at most 1 crash of {n1, n2}",
+            "any message may be lost, repeated or late",
             "requests go only to {n1, n2}",
             "the search begins after 1 fixed step: the client calls n1",
             "no node retries",

@@ -61,12 +61,21 @@ const FAULTS: [(&str, Toy); 16] = [
     (PARTITION, Toy::NeverResends),
     ("with 1 listed message", Toy::TrustsAnybody),
     (
-        "with the messages that the model's adversary offers",
+        "with the forged messages that the model's author has chosen",
         Toy::TrustsAnybody,
     ),
-    ("also with up to 1 node down", Toy::NeedsRelay),
-    ("also under some permanent partitions", Toy::NeedsDirectLink),
-    ("also under some permanent partitions", Toy::NeverResends),
+    (
+        "liveness is also checked with up to 1 node down",
+        Toy::NeedsRelay,
+    ),
+    (
+        "liveness is also checked under some permanent partitions",
+        Toy::NeedsDirectLink,
+    ),
+    (
+        "liveness is also checked under some permanent partitions",
+        Toy::NeverResends,
+    ),
 ];
 
 const RESET: &str = "a budget of 1 reset";

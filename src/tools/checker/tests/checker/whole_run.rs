@@ -84,7 +84,10 @@ fn a_search_finds_a_conflict_within_one_state() {
 #[test]
 fn the_bounds_of_a_search_say_that_it_does_not_remember() {
     let bounds = model(&[Some(1)]).bounds().join("; ");
-    assert!(bounds.contains("what they have forgotten"), "{bounds}");
+    assert!(
+        bounds.contains("what a node held before a crash"),
+        "{bounds}"
+    );
 }
 
 #[test]

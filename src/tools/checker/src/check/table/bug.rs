@@ -40,6 +40,17 @@ pub(super) struct Parts<M: Machine> {
     invariant: Option<Arc<dyn Fn(&M, &State<M>) -> bool + Send + Sync>>,
 }
 
+impl<M: Machine> Parts<M> {
+    /// This is compiled once for each machine, and not for each of its bugs.
+    #[inline(never)]
+    fn add_before(
+        &mut self,
+        change: Box<dyn Fn(&mut Before<'_, M>, &mut Input<M>) -> Handling + Send + Sync>,
+    ) {
+        self.before.push(change.into());
+    }
+}
+
 /// A change of a machine's settings.
 pub(super) type Setting<M> = Arc<dyn Fn(&mut M) + Send + Sync>;
 
@@ -205,8 +216,8 @@ impl<M: Machine, T> Bug<M, T> {
         mut self,
         change: impl Fn(&mut Before<'_, M>, &mut Input<M>) -> H + Send + Sync + 'static,
     ) -> Self {
-        let before = &mut self.parts.before;
-        before.push(Arc::new(move |node, input| change(node, input).into()));
+        let change = move |node: &mut Before<'_, M>, input: &mut _| change(node, input).into();
+        self.parts.add_before(Box::new(change));
         self
     }
 

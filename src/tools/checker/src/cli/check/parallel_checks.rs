@@ -1,17 +1,17 @@
 //! Runs checks side by side, each in a *lane* with its share of the threads.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 
 use indicatif::ProgressBar;
 use quorate_checker_core::tooling::{DynModel, guarded};
-use quorate_drawing::terminal::{INDENT, labelled};
 
 use crate::check::{Expected, Report, Settings};
 use crate::cli::check::order::Job;
-use crate::cli::interrupt::unless;
+use crate::cli::interrupt::{is_stopped, stop, unless_stopped};
+use crate::cli::printing::print_news;
 use crate::cli::progress;
 use crate::engine::Progress;
 use crate::error::CheckError;
@@ -23,7 +23,6 @@ pub(super) fn run_all(
     jobs: &[Job<'_>],
     threads: usize,
     settings: &Settings,
-    stopped: &AtomicBool,
     take: &mut dyn FnMut(Job<'_>, Result<Report, CheckError>) -> Result<(), String>,
 ) -> Result<(), String> {
     let lanes = threads.min(jobs.len());
@@ -35,10 +34,10 @@ pub(super) fn run_all(
     let bar = progress::shared_bar();
     let run_next = || {
         let at = started.fetch_add(1, Ordering::Relaxed);
-        let job = jobs.get(at).filter(|_| unless(stopped).is_continue())?;
+        let job = jobs.get(at).filter(|_| !is_stopped())?;
         Some((
             at,
-            run_one(*job, &settings, stopped, &bar, &|| {
+            run_one(*job, &settings, &bar, &|| {
                 taken.load(Ordering::Relaxed) == at
             }),
         ))
@@ -54,7 +53,7 @@ pub(super) fn run_all(
             early.insert(at, report);
             while let Some(report) = early.remove(&next) {
                 bar.suspend(|| take(jobs[next], report))
-                    .inspect_err(|_| stopped.store(true, Ordering::Relaxed))?;
+                    .inspect_err(|_| _ = stop())?;
                 next += 1;
             }
             taken.store(next, Ordering::Relaxed);
@@ -66,7 +65,6 @@ pub(super) fn run_all(
 fn run_one(
     (protocol, check): Job<'_>,
     settings: &Settings,
-    stopped: &AtomicBool,
     bar: &ProgressBar,
     is_shown: &(dyn Fn() -> bool + Sync),
 ) -> Result<Report, CheckError> {
@@ -81,7 +79,7 @@ fn run_one(
         if is_first && is_shown() {
             display.update(progress);
         }
-        unless(stopped)
+        unless_stopped()
     };
     std::thread::scope(|scope| {
         // The sender is dropped when the search returns, which wakes the thread below at once.
@@ -104,6 +102,6 @@ const LONG: Duration = Duration::from_secs(3);
 fn warn_of_growth(model: &DynModel, bar: &ProgressBar) {
     if let Some(growth) = growth(model) {
         let warning = format!("{} may have no end: {growth}", model.name());
-        bar.suspend(|| eprint!("{}", labelled(INDENT, &warning)));
+        bar.suspend(|| print_news(&warning));
     }
 }

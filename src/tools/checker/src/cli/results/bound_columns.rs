@@ -27,6 +27,15 @@ pub(crate) fn bounds_of(model: &DynModel) -> BoundsSummary {
     summary.ok().flatten().unwrap_or_default()
 }
 
+/// The other bounds of a row.
+fn clauses(row: &BoundsSummary) -> impl Iterator<Item = &String> {
+    row.other.iter().map(|bound| &bound.words)
+}
+
+fn has(row: &BoundsSummary, bound: &String) -> bool {
+    clauses(row).any(|own| own == bound)
+}
+
 fn faults_cell(row: &BoundsSummary) -> String {
     if row.simulates_cluster {
         "see other bounds".to_owned()
@@ -38,15 +47,16 @@ fn faults_cell(row: &BoundsSummary) -> String {
 impl BoundColumns {
     pub(crate) fn new(mut rows: Vec<BoundsSummary>) -> Self {
         for row in rows.iter_mut().filter(|row| row.clients > 1) {
-            row.other.insert(0, format!("{} clients", row.clients));
+            row.other
+                .insert(0, format!("{} clients", row.clients).into());
         }
         let mut shared = Vec::new();
         let mut repeated = Vec::new();
-        for bound in rows.iter().flat_map(|row| &row.other) {
+        for bound in rows.iter().flat_map(clauses) {
             if shared.contains(bound) || repeated.contains(bound) {
                 continue;
             }
-            let count = rows.iter().filter(|row| row.other.contains(bound)).count();
+            let count = rows.iter().filter(|row| has(row, bound)).count();
             if count == rows.len() {
                 shared.push(bound.clone());
             } else if count > 1 && bound.len() > REPEATED_BOUND_MAX {
@@ -93,16 +103,14 @@ impl BoundColumns {
 
     fn other(&self, row: &BoundsSummary) -> String {
         let is_lettered = |bound: &String| self.lettered.iter().any(|(_, long)| long == bound);
-        let written: Vec<&str> = row
-            .other
-            .iter()
+        let written: Vec<&str> = clauses(row)
             .filter(|bound| !self.shared.contains(bound) && !is_lettered(bound))
             .map(String::as_str)
             .collect();
         let letters: Vec<String> = self
             .lettered
             .iter()
-            .filter(|(_, bound)| row.other.contains(bound))
+            .filter(|(_, bound)| has(row, bound))
             .map(|(letter, _)| letter.to_string())
             .collect();
         if letters.is_empty() {
@@ -114,12 +122,10 @@ impl BoundColumns {
     /// The lines below the table, with the shared bounds and the meaning of each letter.
     pub(crate) fn legend(&self) -> String {
         let mut legend = String::new();
-        if !self.shared.is_empty() {
-            let label = match self.rows.len() {
-                1 => "other bounds: ",
-                _ => "all models: ",
-            };
-            legend += &labelled(label, &self.shared.join("; "));
+        let mut label = "all models: ".to_owned();
+        for bound in &self.shared {
+            legend += &labelled(&label, bound);
+            label = " ".repeat(label.len());
         }
         for (letter, bound) in &self.lettered {
             legend += &labelled(&format!("[{letter}] "), bound);
@@ -139,12 +145,11 @@ mod tests {
 
     fn row(clients: usize, other: &[&str]) -> BoundsSummary {
         BoundsSummary {
-            simulates_cluster: false,
             nodes: Some(3),
             clients,
             requests: Some(clients),
-            faults: Vec::new(),
-            other: other.iter().map(|&bound| bound.to_owned()).collect(),
+            other: other.iter().map(|&bound| bound.to_owned().into()).collect(),
+            ..BoundsSummary::default()
         }
     }
 
@@ -160,7 +165,7 @@ mod tests {
         assert_eq!(
             with_single_spaces(&columns.legend()),
             format!(
-                "all models: 1 client makes the requests, unless noted; {NETWORK} [a] {RETRIES}"
+                "all models: 1 client makes the requests, unless noted {NETWORK} [a] {RETRIES}"
             )
         );
     }
@@ -169,11 +174,11 @@ mod tests {
     fn a_simulated_cluster_has_its_faults_among_the_other_bounds() {
         let columns = BoundColumns::new(vec![BoundsSummary {
             simulates_cluster: true,
-            other: vec!["3 members, 1 crash".to_owned()],
+            other: vec!["3 members, 1 crash".to_owned().into()],
             ..BoundsSummary::default()
         }]);
         assert_eq!(columns.cells(0), ["-", "-", "see other bounds", ""]);
-        assert_eq!(columns.legend(), "other bounds: 3 members, 1 crash\n");
+        assert_eq!(columns.legend(), "all models: 3 members, 1 crash\n");
     }
 
     #[test]
@@ -187,6 +192,9 @@ mod tests {
     fn a_single_model_has_its_other_bounds_below_the_table() {
         let columns = BoundColumns::new(vec![row(2, &["2 terms"])]);
         assert_eq!(columns.cells(0), ["3", "2", "", ""]);
-        assert_eq!(columns.legend(), "other bounds: 2 clients; 2 terms\n");
+        assert_eq!(
+            columns.legend(),
+            "all models: 2 clients\n            2 terms\n"
+        );
     }
 }
