@@ -5,23 +5,30 @@ on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: "17 3 * * 0"
+  workflow_dispatch:
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: true
 
 jobs:
   gates:
     runs-on: ubuntu-latest
-    timeout-minutes: 180
+    timeout-minutes: 360
     strategy:
       fail-fast: false
       matrix:
-        # The first job runs the usual stages.
-        stages: ["", "oracles example-tests"]
+        # Each change gets the usual stages, which are the first entry, and two rare ones. Once a
+        # week, and on request, the remaining rare stages run, with the deep models.
+        stages: >-
+          ${{ fromJSON(contains(fromJSON('["push", "pull_request"]'), github.event_name)
+          && '["", "oracles example-tests"]'
+          || '["oracles example-tests", "seeded-bugs large-search", "foreign-logs slow-pages", "deep"]') }}
     container:
       # The script installs Debian's packages as root.
       image: rust:1-bookworm

@@ -1,6 +1,7 @@
 //! Facts about the models and seeded bugs, which the suite `verify` judges, and which
 //! `cargo documents` prints as tables.
 
+pub mod chapter;
 pub mod partitions;
 pub mod raft_features;
 pub mod rows;

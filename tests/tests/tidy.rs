@@ -288,7 +288,7 @@ fn packages_have_cargos_usual_layout() {
         if !path.ends_with("Cargo.toml") || path.ends_with("fuzz/Cargo.toml") {
             continue;
         }
-        for setting in ["test = false", "autotests", "path = \"lib.rs\""] {
+        for setting in ["\ntest = false", "autotests", "path = \"lib.rs\""] {
             assert!(!text.contains(setting), "{} has {setting}", path.display());
         }
     }

@@ -105,6 +105,7 @@ fn pages(registry: &[Suite]) -> Result<BTreeMap<String, String>, Box<dyn Error>>
         ),
         ("src/book/proofs/specifications.md", overview::proved()?),
         ("src/book/protocols/claims.md", overview::claims(registry)?),
+        ("src/book/protocols/textbook-chapter.md", tables::chapter()),
         ("src/book/protocols/counts.md", tables::summary(registry)),
         ("tests/deep/README.md", tables::deep(registry, &runs)),
     ] {

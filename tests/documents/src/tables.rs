@@ -6,8 +6,28 @@ use quorate_checker::check::{Check, Depth, Expected, Size, Suite};
 use quorate_checker::engine::Subsumed;
 use quorate_checker::tooling::record::Run;
 use quorate_checker::tooling::size_in_words;
+use quorate_workspace_tests::registry::chapter;
 use quorate_workspace_tests::registry::partitions::{Asked, asked_models, exception};
 use quorate_workspace_tests::registry::raft_features::{Situation, situations};
+
+/// The smallest meaningful model of each algorithm of the chapter.
+pub(crate) fn chapter() -> String {
+    let mut table = "| algorithm | what the model exercises | model | seeded bugs |\n\
+                     |---|---|---|---|\n"
+        .to_owned();
+    for row in chapter::ROWS {
+        let cite = |name: &&str| format!("`{}/{name}`", row.protocol);
+        let bugs: Vec<String> = row.bugs.iter().map(cite).collect();
+        let cells = [
+            row.algorithm,
+            row.exercises,
+            &cite(&row.model),
+            &bugs.join(", "),
+        ];
+        let _ = writeln!(table, "| {} |", cells.join(" | "));
+    }
+    table
+}
 
 /// The figures of the checks that `cargo test` and `cargo test -- --ignored` run. No deep check is
 /// among them.

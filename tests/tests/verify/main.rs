@@ -11,7 +11,8 @@
 //! - No further crash may hide the violation in that trace: see [`crashes`].
 //! - The first model of a protocol has no script and no silent timer: see [`from_boot`].
 //! - A seeded bug names its function, and a property gives evidence: see [`declarations`].
-//! - The plain and the compiled definition of a step must agree: see [`definitions`].
+//! - The plain and the compiled definition of a step must agree: see [`definitions`] and
+//!   [`fault_pairs`].
 //! - Each pair of features of full Raft must share a model: see [`deployed`].
 //! - A model must recover, also after one more failure, or the book must say why not.
 //! - A model that is named after a fault must reach its effect: see [`fault_names`].
@@ -24,10 +25,10 @@
 //! With `BLESS=1` in the environment, the tests write their counts, traces and `refused_bugs.txt`
 //! instead of comparing them. Read the difference before you commit it, and run `cargo documents`.
 //!
-//! A plain `cargo test` runs the checks that [`selection`] chooses. The others are ignored tests,
-//! as are the soundness checks and the audits, and `cargo test -- --ignored` runs those. `BLESS=1`
-//! searches the checks of both commands. `DEEP=1` runs everything, and the models that take minutes
-//! each.
+//! A check whose row says `.long()` is an ignored test, as are the soundness checks and the audits,
+//! and `cargo test -- --ignored` runs those. Of a long seeded bug, a plain `cargo test` replays the
+//! stored trace. `BLESS=1` searches the checks of both commands. `DEEP=1` runs everything, also the
+//! deep models.
 
 mod chapter;
 mod counts;
@@ -37,14 +38,15 @@ mod deep_runs;
 mod definitions;
 mod deployed;
 mod fault_names;
+mod fault_pairs;
 mod from_boot;
 mod graft;
+mod long_checks;
 mod mistakes;
 mod partitions;
 mod progress;
 mod proofs;
 mod rows;
-mod selection;
 mod summary;
 mod twins;
 
@@ -76,12 +78,11 @@ fn main() -> ExitCode {
         return ExitCode::FAILURE;
     }
     let registry = Arc::new(suites());
-    let searched: Vec<_> = registry.iter().map(selection::searched).collect();
     let mut tests = vec![deployed::test()];
     tests.extend(proofs::tests(&registry));
     tests.extend(mistakes::tests());
-    for (at, searched) in searched.iter().enumerate() {
-        tests.extend(tests_of(&registry, at, searched));
+    for at in 0..registry.len() {
+        tests.extend(tests_of(&registry, at));
     }
     if is_set("BLESS") {
         return bless(&arguments, tests);
@@ -90,6 +91,7 @@ fn main() -> ExitCode {
     tests.extend(twins::tests(&registry));
     tests.extend(crashes::tests(&registry));
     tests.extend(definitions::tests(&registry));
+    tests.extend(fault_pairs::tests());
     tests.extend(declarations::tests(&registry));
     let mut first = rules(&registry);
     first.push(chapter::test(&registry));
@@ -174,14 +176,14 @@ const SEARCHED_AGAIN: &str = " searched again";
 /// `.ci/stages` select tests by it, so change them together with it.
 const PLAIN: &str = " plain and compiled";
 
-/// The tests of one protocol. `searched` has the checks that a plain `cargo test` searches.
-fn tests_of(registry: &Arc<Vec<Suite>>, at: usize, searched: &BTreeSet<String>) -> Vec<Trial> {
+/// The tests of one protocol.
+fn tests_of(registry: &Arc<Vec<Suite>>, at: usize) -> Vec<Trial> {
     let protocol = &registry[at];
     let mut tests = Vec::new();
     for (place, check) in protocol.checks().enumerate() {
         let mut name = format!("{}::{}", protocol.name, check.name());
         let is_left_out = check.depth == Depth::Deep && !is_set("DEEP");
-        let is_long = !searched.contains(&check.name()) && !is_set("BLESS");
+        let is_long = check.is_long && !is_set("BLESS");
         if (is_long || is_left_out) && place >= protocol.models.len() {
             let shared = Arc::clone(registry);
             let replayed = trial(format!("{name} replayed"), move || {
@@ -279,8 +281,8 @@ fn rules(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
             counts::match_the_checks,
         ),
         test(
-            "the list of larger models names only models",
-            selection::larger_models_exist,
+            "no property is left to the long tests alone",
+            long_checks::hide_no_property,
         ),
         test("every trace has a seeded bug", every_trace_has_a_bug),
         test(

@@ -148,6 +148,7 @@ pub(super) fn of_subject(
         let words = match subject {
             "registry" => "the rules for all models, and the evidence for each claim of the book",
             "proofs" => "each specification is proved for any size, and fails with a mistake",
+            "faults" => "the plain and the compiled steps agree under each pair of kinds of fault",
             _ => "further tests",
         };
         return vec![words.to_owned()];

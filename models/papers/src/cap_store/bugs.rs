@@ -160,7 +160,8 @@ fn of_disks_and_late_messages(suite: &mut Suite) {
         .changes("keep")
         .before_boot(|disk| disk.records.clear())
         .reads_obsolete_messages()
-        .breaks(ON_A_MAJORITY, one_put().crashes(1));
+        .breaks(ON_A_MAJORITY, one_put().crashes(1))
+        .long();
     let two_puts = nodes(3).client([put("A"), put("B")]);
     table
         .bug(
@@ -171,7 +172,8 @@ fn of_disks_and_late_messages(suite: &mut Suite) {
         .before_boot(|disk| disk.last_operation = 0)
         .reads_obsolete_messages()
         .breaks(ON_A_MAJORITY, two_puts.crashes_of(N0, 1))
-        .with(|model| model.contacts(N0.into()));
+        .with(|model| model.contacts(N0.into()))
+        .long();
     table
         .bug(
             "acknowledged-before-stored",
@@ -185,7 +187,8 @@ fn of_disks_and_late_messages(suite: &mut Suite) {
             node.out.send(from, Message::Stored { operation });
             Handling::Ignore
         })
-        .breaks(REFINES, one_put());
+        .breaks(REFINES, one_put())
+        .long();
     table
         .bug(
             "answered-twice",
@@ -200,7 +203,8 @@ fn of_disks_and_late_messages(suite: &mut Suite) {
             }
         })
         .reads_obsolete_messages()
-        .breaks(RETURNS_ONCE, one_put());
+        .breaks(RETURNS_ONCE, one_put())
+        .long();
 }
 
 fn of_liveness(suite: &mut Suite) {
@@ -239,7 +243,8 @@ fn of_liveness(suite: &mut Suite) {
         .changes("on_timer")
         .on_timer(|_, timer| Handling::ignore_if(matches!(timer, Timer::GiveUp(_))))
         .breaks(ENDS_WHILE_PARTITION, put_and_get())
-        .with(serving_despite_partitions);
+        .with(serving_despite_partitions)
+        .long();
     table
         .bug(
             "fixed-majority",
@@ -256,7 +261,8 @@ fn of_liveness(suite: &mut Suite) {
             });
         })
         .breaks(SERVES_WHILE_PARTITION, put_and_get())
-        .with(serving_despite_partitions);
+        .with(serving_despite_partitions)
+        .long();
 }
 
 // ---- The available mode ----
@@ -372,7 +378,8 @@ fn of_spreading(suite: &mut Suite) {
             spread_only(node, |record| record.writer == me);
         })
         .breaks(SPREADS_WHILE_PARTITION, put_and_delete())
-        .with(spreading_despite_partitions);
+        .with(spreading_despite_partitions)
+        .long();
     let deleting = nodes(2).client_at(N0, [put("A"), delete(), get()]);
     table
         .bug(
@@ -390,7 +397,8 @@ fn of_spreading(suite: &mut Suite) {
     table
         .again("nothing-persisted")
         .named("nothing-persisted-in-ap", "a restart forgets all records")
-        .breaks(STAYS, two_sessions());
+        .breaks(STAYS, two_sessions())
+        .long();
 }
 
 /// Leaves out each `Spread` of the step whose record is not `wanted`.

@@ -114,7 +114,8 @@ fn consistent_models(suite: &mut Suite) {
         .with(situations::serving_without_a_node)
         .with(situations::writing_back)
         // A reduction for large models: skip a state if another one can do all that it can.
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     table
         .holds("cp", put_and_get().partitions(isolations(), 1))
         .with(situations::reading_a_put_early)
@@ -138,7 +139,8 @@ fn consistent_models(suite: &mut Suite) {
     table
         .holds("cp-crash-and-partition", faulty)
         .with(situations::crashing_in_a_put)
-        .with(situations::serving_without_a_node);
+        .with(situations::serving_without_a_node)
+        .long();
     table
         .holds("cp-timeouts", impatient())
         .with(situations::giving_up_a_put);

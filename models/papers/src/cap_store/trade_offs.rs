@@ -69,7 +69,8 @@ fn of_the_theorem(suite: &mut Suite) {
             "the consistent mode is linearizable during a partition, and not available",
         )
         .breaks(BOTH, put_and_get())
-        .with(answering_linearizably);
+        .with(answering_linearizably)
+        .long();
 
     suite
         .table(|bounds| during_a_partition(Cap::AVAILABLE, bounds))
@@ -78,7 +79,8 @@ fn of_the_theorem(suite: &mut Suite) {
             "the available mode is available during a partition, and not linearizable",
         )
         .breaks(BOTH, put_and_get())
-        .with(answering_linearizably);
+        .with(answering_linearizably)
+        .long();
 }
 
 /// Even without a partition, a node either waits for others or may be behind them.
@@ -90,7 +92,8 @@ fn of_latency(suite: &mut Suite) {
             "consistent: even without faults, a put waits for other nodes",
         )
         .breaks(LOCALLY, nodes(3).client([put("A")]))
-        .with(local);
+        .with(local)
+        .long();
 
     // Unlike those of `available`, these clients move from node to node.
     let mut table = suite.table(|bounds| model(Cap::AVAILABLE, bounds));
@@ -126,7 +129,8 @@ fn of_lying_disks(suite: &mut Suite) {
         .reads_obsolete_messages()
         .breaks(LINEARIZABLE, nodes(3).client([put("A"), get()]).crashes(1))
         .with(lying)
-        .with(|model| model.outside_specification("a disk loses acknowledged writes"));
+        .with(|model| model.outside_specification("a disk loses acknowledged writes"))
+        .long();
     let two_puts = nodes(2).client_at(N0, [put("A"), put("B")]);
     suite
         .table(available)
@@ -136,5 +140,6 @@ fn of_lying_disks(suite: &mut Suite) {
         )
         .reads_obsolete_messages()
         .breaks(ONE_VALUE, two_puts.crashes(1))
-        .with(lying);
+        .with(lying)
+        .long();
 }

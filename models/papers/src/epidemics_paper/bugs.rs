@@ -46,7 +46,8 @@ fn of_spreading(suite: &mut Suite) {
             Handling::Ignore
         })
         .breaks(CONVERGE_WHILE_PARTITION, partitioned(3))
-        .with(converging_despite_partitions);
+        .with(converging_despite_partitions)
+        .long();
     table
         .bug(
             "first-part-only",
@@ -54,14 +55,16 @@ fn of_spreading(suite: &mut Suite) {
         )
         .changes("on_taken")
         .on_message(|_, _, message| Handling::ignore_if(matches!(message, Message::Taken(_))))
-        .breaks(CONVERGE, parts().crashes(1));
+        .breaks(CONVERGE, parts().crashes(1))
+        .long();
     table
         .bug("no-feedback", "a site never loses interest in a rumor")
         .changes("maybe_lose_interest")
         .on_message(|_, _, message| {
             Handling::ignore_if(matches!(message, Message::AlreadyKnown(..)))
         })
-        .breaks(DIE_OUT, partitioned(2).crashes(1));
+        .breaks(DIE_OUT, partitioned(2).crashes(1))
+        .long();
 }
 
 fn of_deletions(suite: &mut Suite) {
@@ -119,7 +122,8 @@ fn of_timestamps(suite: &mut Suite) {
                 site.state.durable.remove(key);
             }
         })
-        .breaks(NEVER_RETURNS, overwrite().crashes(1));
+        .breaks(NEVER_RETURNS, overwrite().crashes(1))
+        .long();
     table
         .bug(
             "equal-timestamps",
@@ -133,7 +137,8 @@ fn of_timestamps(suite: &mut Suite) {
                 site.state.durable.insert(key.clone(), entry);
             }
         })
-        .breaks(CONVERGE, conflict().crashes(1));
+        .breaks(CONVERGE, conflict().crashes(1))
+        .long();
 }
 
 fn of_disks(suite: &mut Suite) {
@@ -146,5 +151,6 @@ fn of_disks(suite: &mut Suite) {
         )
         .changes("on_start")
         .before_boot(ValueOf::clear)
-        .breaks(STAYS, faulty);
+        .breaks(STAYS, faulty)
+        .long();
 }

@@ -144,17 +144,23 @@ fn models(suite: &mut Suite) {
         .by_subsumption();
     table
         .holds("conflict", conflict().crashes(1))
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     table
         .holds("overwrite", overwrite().crashes(1))
         .by_subsumption();
     table
         .holds("two-keys", one_update(2).client_at(N1, [update("y", "b")]))
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     table
         .holds("parts", parts().crashes(1))
         .about("a message holds one entry, so anti-entropy pushes the keys in parts")
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     let race = partitioned().client_at(N2, [read("x"), delete("x")]);
-    table.holds("three-sites", race.crashes(1)).by_subsumption();
+    table
+        .holds("three-sites", race.crashes(1))
+        .by_subsumption()
+        .long();
 }

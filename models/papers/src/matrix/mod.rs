@@ -329,7 +329,8 @@ pub fn protocol() -> Suite {
                 suite
                     .table(move |bounds| model(place, bounds, &[property]))
                     .bug(&row.name, about)
-                    .breaks(property.definition(), bounds);
+                    .breaks(property.definition(), bounds)
+                    .long();
             }
         }
     }

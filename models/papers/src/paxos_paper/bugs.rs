@@ -48,7 +48,8 @@ fn of_proposers(suite: &mut Suite) {
                 *highest = None;
             }
         })
-        .breaks(ONE_VALUE, proposing(3, &['A', 'B', 'C']));
+        .breaks(ONE_VALUE, proposing(3, &['A', 'B', 'C']))
+        .long();
     table
         .bug(
             "counts-old-promises",
@@ -63,7 +64,8 @@ fn of_proposers(suite: &mut Suite) {
             }
         })
         .reads_obsolete_messages()
-        .breaks(ONE_VALUE, proposing(3, &['A', 'B']).limit(rounds(2)));
+        .breaks(ONE_VALUE, proposing(3, &['A', 'B']).limit(rounds(2)))
+        .long();
     table
         .bug(
             "counts-old-votes",
@@ -78,7 +80,8 @@ fn of_proposers(suite: &mut Suite) {
             }
         })
         .reads_obsolete_messages()
-        .breaks(ONE_VALUE, proposing(3, &['A', 'B']).limit(rounds(2)));
+        .breaks(ONE_VALUE, proposing(3, &['A', 'B']).limit(rounds(2)))
+        .long();
 }
 
 fn of_acceptors(suite: &mut Suite) {
@@ -116,12 +119,14 @@ fn of_acceptors(suite: &mut Suite) {
         .changes("on_prepare")
         .before_boot(|disk| disk.promised = disk.accepted.map_or_default(|last| last.number))
         .reads_obsolete_messages()
-        .breaks(ONE_VALUE, proposing(3, &['A', 'B']).crashes(1));
+        .breaks(ONE_VALUE, proposing(3, &['A', 'B']).crashes(1))
+        .long();
     table
         .bug("accepted-forgotten", "the accepted proposal is not on disk")
         .changes("on_accept")
         .before_boot(|disk| disk.accepted = None)
-        .breaks(ONE_VALUE, proposing(3, &['A', 'B']).crashes(1));
+        .breaks(ONE_VALUE, proposing(3, &['A', 'B']).crashes(1))
+        .long();
 }
 
 fn of_liveness(suite: &mut Suite) {
@@ -133,5 +138,6 @@ fn of_liveness(suite: &mut Suite) {
         )
         .changes("on_timer")
         .on_timer(|_, _| Handling::Ignore)
-        .breaks(RETURNS, proposing(3, &['A']).limit(rounds(2)).crashes(1));
+        .breaks(RETURNS, proposing(3, &['A']).limit(rounds(2)).crashes(1))
+        .long();
 }

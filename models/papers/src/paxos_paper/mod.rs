@@ -63,7 +63,8 @@ fn models(suite: &mut Suite) {
         .holds("retry", two_values(3).limit(rounds(2)))
         .with(keeping_a_chosen_value)
         // A reduction for large models: skip a state if another one can do all that it can.
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     table
         .holds("one-proposer", one_value(3).crashes(1))
         .for_playground();
@@ -79,8 +80,12 @@ fn models(suite: &mut Suite) {
         .by_subsumption();
     table
         .holds("three-proposers", proposing(3, &['A', 'B', 'C']))
-        .by_subsumption();
-    table.holds("five-processes", one_value(5)).by_subsumption();
+        .by_subsumption()
+        .long();
+    table
+        .holds("five-processes", one_value(5))
+        .by_subsumption()
+        .long();
 
     // This checks that it is sound to drop the obsolete messages.
     let obsolete = SoundnessCheck::obsolete;

@@ -49,7 +49,8 @@ fn of_the_normal_case(suite: &mut Suite) {
                 log_commit(disk, vote.by, &accepted);
             }
         })
-        .breaks(AGREEMENT, nodes(4).limit(early_votes));
+        .breaks(AGREEMENT, nodes(4).limit(early_votes))
+        .long();
     table
         .bug(
             "second-pre-prepare",
@@ -63,7 +64,8 @@ fn of_the_normal_case(suite: &mut Suite) {
                 replica.state.durable.log.remove(&second.value.0.sequence);
             }
         })
-        .breaks(AGREEMENT, nodes(4));
+        .breaks(AGREEMENT, nodes(4))
+        .long();
     table
         .bug("small-quorum", "2f replicas are a quorum")
         .changes("quorum")
@@ -78,14 +80,16 @@ fn of_the_normal_case(suite: &mut Suite) {
                 log_commit(disk, PHANTOMS[0], assignment);
             }
         })
-        .breaks(AGREEMENT, nodes(4));
+        .breaks(AGREEMENT, nodes(4))
+        .long();
     suite
         .table(scenarios::rival_requests)
         .bug("log-forgotten", "A replica forgets its log in a crash")
         .changes("accept")
         .before_boot(|disk| disk.log.clear())
         .breaks(AGREEMENT, nodes(4).crashes_of(1..4, 1))
-        .with(serving);
+        .with(serving)
+        .long();
 }
 
 fn of_view_changes(suite: &mut Suite) {
@@ -118,7 +122,8 @@ fn of_view_changes(suite: &mut Suite) {
                 replica.outputs.retain(|output| !is_prepare(output));
             }
         })
-        .breaks(AGREEMENT, request_of(N0).limit(last_view(1)));
+        .breaks(AGREEMENT, request_of(N0).limit(last_view(1)))
+        .long();
     suite
         .table(|bounds| scenarios::second_primary(bounds, claiming_nothing))
         .bug(
@@ -154,7 +159,8 @@ fn of_replies(suite: &mut Suite) {
                 replica.state.durable.last_replies.clear();
             }
         })
-        .breaks(LINEARIZABLE, request_of(N1).limit(last_sequence(2)));
+        .breaks(LINEARIZABLE, request_of(N1).limit(last_sequence(2)))
+        .long();
     suite
         .table(scenarios::ordered_again)
         .bug(
@@ -167,7 +173,8 @@ fn of_replies(suite: &mut Suite) {
                 forget_later_reply(&mut replica.state.durable, &commit.value.0);
             }
         })
-        .breaks(LINEARIZABLE, two_writes_and_a_read());
+        .breaks(LINEARIZABLE, two_writes_and_a_read())
+        .long();
     suite
         .table(scenarios::byzantine_backup)
         .bug("one-reply-suffices", "A client takes the first reply")
@@ -179,7 +186,8 @@ fn of_replies(suite: &mut Suite) {
                 call.results.insert(PHANTOMS[0], reply.value.result);
             }
         })
-        .breaks(LINEARIZABLE, request_of(N1));
+        .breaks(LINEARIZABLE, request_of(N1))
+        .long();
 }
 
 fn of_joining(suite: &mut Suite) {
@@ -194,7 +202,8 @@ fn of_joining(suite: &mut Suite) {
             Handling::ignore_if(matches!(message, Message::ViewChange(demand)
                 if demand.value.view > replica.state.durable.view))
         })
-        .breaks(RETURNS, request_of(N1));
+        .breaks(RETURNS, request_of(N1))
+        .long();
     let timed = request_of(N0).limit(last_view(1)).limit(own_timeouts);
     suite
         .table(scenarios::usurper)
@@ -212,7 +221,8 @@ fn of_joining(suite: &mut Suite) {
             }
         })
         .after_step(|replica| _ = replica.state.volatile.view_changes.remove(&PHANTOMS[0]))
-        .breaks(NOT_DEPOSED, timed);
+        .breaks(NOT_DEPOSED, timed)
+        .long();
 }
 
 /// Mistakes in the choice between two certificates for one sequence number.
@@ -225,7 +235,8 @@ fn of_certificates(suite: &mut Suite) {
         )
         .changes("carried_over")
         .after_step(|replica| choose_digests(replica, <[_]>::first))
-        .breaks(REFINES, two_requests().limit(last_view(2)));
+        .breaks(REFINES, two_requests().limit(last_view(2)))
+        .long();
     suite
         .table(|bounds| scenarios::two_certificates(bounds, N3, N0))
         .bug(
@@ -234,7 +245,8 @@ fn of_certificates(suite: &mut Suite) {
         )
         .changes("carried_over")
         .after_step(|replica| choose_digests(replica, <[_]>::last))
-        .breaks(REFINES, two_requests().limit(last_view(2)));
+        .breaks(REFINES, two_requests().limit(last_view(2)))
+        .long();
 }
 
 /// Gives each pre-prepare of a new view the digest that `choose` takes from the certificates for

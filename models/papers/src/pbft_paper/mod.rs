@@ -95,7 +95,8 @@ fn from_boot(suite: &mut Suite) {
         .holds("from-boot", timed(N2))
         .about("a backup is silent, and the others may change the view at any stage")
         // A reduction for large models: skip a state if another one can do all that it can.
-        .by_subsumption();
+        .by_subsumption()
+        .long();
 }
 
 fn normal_case(suite: &mut Suite) {
@@ -103,7 +104,8 @@ fn normal_case(suite: &mut Suite) {
     let mut table = suite.table(scenarios::rival_requests).about(about);
     table
         .holds("early-votes", nodes(4).limit(early_votes))
-        .with(equivocating);
+        .with(equivocating)
+        .long();
     table
         .holds("crash", nodes(4).crashes_of(1..4, 1))
         .with(equivocating)
@@ -130,7 +132,8 @@ fn view_changes(suite: &mut Suite) {
     suite
         .table(scenarios::example)
         .holds("example", nodes(4).limit(last_view(1)))
-        .about("the first primary equivocates as in the documentation");
+        .about("the first primary equivocates as in the documentation")
+        .long();
     suite
         .table(scenarios::fused_rival_requests)
         .holds("fused-two-views", nodes(4).limit(last_view(1)))
@@ -145,7 +148,8 @@ fn view_changes(suite: &mut Suite) {
         .table(|bounds| scenarios::second_primary(bounds, without_added_replicas))
         .holds("byzantine-second-primary", executed().crashes_of(2..4, 1))
         .about("the request was executed, and the next primary is Byzantine")
-        .with(following_a_byzantine_primary);
+        .with(following_a_byzantine_primary)
+        .long();
     suite
         .table(|bounds| scenarios::forged_certificates(bounds, identity))
         .holds("forged-certificates", executed().crashes_of(N1, 1))

@@ -38,7 +38,8 @@ fn of_elections(suite: &mut Suite) {
         .changes("on_request_vote")
         .before_boot(|disk| disk.voted_for = None)
         .reads_obsolete_messages()
-        .breaks(ELECTION_SAFETY, elections());
+        .breaks(ELECTION_SAFETY, elections())
+        .long();
     table
         .bug(
             "counts-old-votes",
@@ -51,7 +52,8 @@ fn of_elections(suite: &mut Suite) {
             }
         })
         .reads_obsolete_messages()
-        .breaks(ELECTION_SAFETY, elections());
+        .breaks(ELECTION_SAFETY, elections())
+        .long();
     table
         .bug(
             "no-up-to-date-check",
@@ -80,7 +82,8 @@ fn of_figure_8(suite: &mut Suite) {
                 (*last_log_term, _) = server.state.durable.last();
             }
         })
-        .breaks(LEADER_COMPLETENESS, two_writes());
+        .breaks(LEADER_COMPLETENESS, two_writes())
+        .long();
     table
         .bug(
             "figure-8-counted",
@@ -103,7 +106,8 @@ fn of_figure_8(suite: &mut Suite) {
                 *prev_log_term = own_term;
             }
         })
-        .breaks(LOG_MATCHING, two_writes_and_a_read());
+        .breaks(LOG_MATCHING, two_writes_and_a_read())
+        .long();
     suite
         .table(leaderless)
         .again("figure-8-counted")
@@ -112,7 +116,8 @@ fn of_figure_8(suite: &mut Suite) {
             "Figure 8, with no given step: a leader counts copies of an entry of an earlier term",
         )
         // This breaks before State Machine Safety does, so a shortest trace is within reach.
-        .breaks(LEADER_COMPLETENESS, two_writes());
+        .breaks(LEADER_COMPLETENESS, two_writes())
+        .long();
 }
 
 /// The leader's last rule in Figure 2, without its condition `log[N].term == currentTerm`. The
@@ -163,7 +168,8 @@ fn of_logs(suite: &mut Suite) {
         )
         .changes("on_append_entries")
         .before_boot(|disk| disk.log.truncate(0))
-        .breaks(LEADER_COMPLETENESS, new_leader().crashes(1));
+        .breaks(LEADER_COMPLETENESS, new_leader().crashes(1))
+        .long();
 }
 
 fn of_requests(suite: &mut Suite) {
@@ -183,7 +189,8 @@ fn of_requests(suite: &mut Suite) {
             server.out.emit(Numbered(id, Answer::Reply(value)));
             Handling::Ignore
         })
-        .breaks(LINEARIZABLE, new_leader());
+        .breaks(LINEARIZABLE, new_leader())
+        .long();
     table
         .bug(
             "keeps-clients-waiting",
@@ -194,7 +201,8 @@ fn of_requests(suite: &mut Suite) {
             let gives_up = |one: &_| matches!(one, Output::Event(Numbered(_, Answer::Unknown)));
             server.outputs.retain(|output| !gives_up(output));
         })
-        .breaks(RETURNS, new_leader());
+        .breaks(RETURNS, new_leader())
+        .long();
     table
         .bug(
             "never-steps-back",
@@ -209,7 +217,8 @@ fn of_requests(suite: &mut Suite) {
                 *index = 0;
             }
         })
-        .breaks(TOLERATES, new_leader());
+        .breaks(TOLERATES, new_leader())
+        .long();
     let one_write = nodes(3).limit(terms(2)).client([Set('x', 1)]);
     table
         .bug(

@@ -57,12 +57,14 @@ pub(super) fn models(suite: &mut Suite) {
     table
         .holds("old-entries", two_writes_and_a_read())
         .with(committing_either_entry)
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     suite
         .table(leaderless)
         .holds("figure-8-from-boot", two_writes())
         .with(electing_without_the_entry)
-        .by_subsumption();
+        .by_subsumption()
+        .long();
 }
 
 /// Requires the dangerous state: a leader has copied its old entry to a majority, and another

@@ -108,14 +108,17 @@ fn models(suite: &mut Suite) {
     table.holds("alone", alone.crashes(2));
     table
         .holds("three-terms", write_and_read(3).limit(terms(3)))
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     table
         .holds("four-servers", write(4).limit(terms(2)))
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     let five = write(5).limit(terms(1)).limit(heartbeats);
     table
         .holds("five-servers", five.crashes(1))
-        .by_subsumption();
+        .by_subsumption()
+        .long();
 
     figure_8::models(suite);
 

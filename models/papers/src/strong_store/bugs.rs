@@ -75,7 +75,8 @@ fn of_elections(suite: &mut Suite) {
         .before_boot(|disk| disk.voted_for = None)
         .reads_obsolete_messages()
         .breaks(ONE_LEADER, two_puts().crashes(1))
-        .with(leaderless);
+        .with(leaderless)
+        .long();
     table
         .bug("term-forgotten", "neither the vote nor the term is on disk")
         .changes("on_message")
@@ -148,7 +149,8 @@ fn of_queries(suite: &mut Suite) {
         .changes("on_call")
         .after_step(|node| skip(node, |phase| *phase == Phase::Query))
         .breaks(LINEARIZABLE, two_swaps())
-        .with(during_a_call);
+        .with(during_a_call)
+        .long();
     table
         .bug(
             "ignores-prepared",
@@ -194,7 +196,8 @@ fn of_queries(suite: &mut Suite) {
             }
         })
         .breaks(LINEARIZABLE, lost_versions())
-        .with(after_lost_versions);
+        .with(after_lost_versions)
+        .long();
 }
 
 fn of_writes(suite: &mut Suite) {
@@ -299,7 +302,8 @@ fn of_timeouts(suite: &mut Suite) {
         })
         .breaks(RETURNS, put_and_swap())
         .with(leaderless)
-        .with(returning_before_a_timeout);
+        .with(returning_before_a_timeout)
+        .long();
     table
         .bug(
             "counts-only-reachable",
@@ -399,7 +403,8 @@ fn of_assumptions(suite: &mut Suite) {
         .bug("lying-disk", lost)
         .reads_obsolete_messages()
         .breaks(SURVIVES, one_put().crashes(1))
-        .with(|model| model.disk(DiskModel::Lying).outside_specification(lost));
+        .with(|model| model.disk(DiskModel::Lying).outside_specification(lost))
+        .long();
     table
         .bug(
             "deaf-node",

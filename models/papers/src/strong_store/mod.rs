@@ -131,7 +131,8 @@ fn models(suite: &mut Suite) {
         .with(situations::changing_leaders)
         .with(situations::keeping_a_commit)
         // A reduction for large models: skip a state if another one can do all that it can.
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     table
         .holds("new-leader", put_and_get())
         .about("the put has reached a leader, which may be replaced")
@@ -191,7 +192,8 @@ fn models(suite: &mut Suite) {
         .holds("crash-and-new-leader", put_and_get().crashes(1))
         .with(leaderless)
         .with(situations::replacing_a_crashed_leader)
-        .by_subsumption();
+        .by_subsumption()
+        .long();
 }
 
 fn deep_models(suite: &mut Suite) {

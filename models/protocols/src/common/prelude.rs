@@ -24,6 +24,10 @@ pub use quorate_papers_models::faults::{
 };
 pub use serde::{Deserialize, Serialize};
 
+/// The arguments of [`long_if`](quorate_checker::check::Row::long_if), in a table of constants.
+pub const LONG: bool = true;
+pub const QUICK: bool = false;
+
 /// Those of `nodes`, other than `server`, whose link to `server` works in both directions despite
 /// `partition`.
 pub fn connected_to(server: NodeId, nodes: NodeSet, partition: &Partition) -> NodeSet {

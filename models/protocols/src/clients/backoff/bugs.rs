@@ -33,7 +33,8 @@ pub(super) fn add(suite: &mut Suite) {
         )
         .changes("on_timer")
         .set(|backoff| backoff.doublings_max = 0)
-        .breaks(OVERLAPS_END, clients(3));
+        .breaks(OVERLAPS_END, clients(3))
+        .long();
     table
         .bug(
             "no-timeout",
@@ -44,7 +45,8 @@ pub(super) fn add(suite: &mut Suite) {
             node.outputs
                 .retain(|output| !matches!(output, Output::SetTimer(Timer::Lost(_))));
         })
-        .breaks(SERVED, clients(2));
+        .breaks(SERVED, clients(2))
+        .long();
     table
         .again("no-timeout")
         .named(
@@ -52,12 +54,14 @@ pub(super) fn add(suite: &mut Suite) {
             "a client that still reaches the server does not repeat a lost request",
         )
         .breaks(SERVES_WHILE_PARTITION, clients(2))
-        .with(|model| under_partitions(model.except(SERVED).except(OVERLAPS_END)));
+        .with(|model| under_partitions(model.except(SERVED).except(OVERLAPS_END)))
+        .long();
     table
         .bug("unbounded-delay", "delays double without a bound")
         .changes("on_timer")
         .set(|backoff| backoff.doublings_max = 5)
-        .breaks(BOUNDED, clients(2));
+        .breaks(BOUNDED, clients(2))
+        .long();
     table
         .bug(
             "executes-collisions",
@@ -98,5 +102,6 @@ pub(super) fn add(suite: &mut Suite) {
             "the server's disk loses an acknowledged write",
         )
         .breaks(EXECUTED_ONCE, clients(2).crashes_of(SERVER, 1))
-        .with(|model| model.disk(DiskModel::Lying));
+        .with(|model| model.disk(DiskModel::Lying))
+        .long();
 }

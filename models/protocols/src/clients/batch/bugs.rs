@@ -56,7 +56,8 @@ fn of_safety(suite: &mut Suite) {
                 volatile.queue = items.into_iter().collect();
             }
         })
-        .breaks(ORDER, writers(2, &["a", "b", "c"]).set(little_room));
+        .breaks(ORDER, writers(2, &["a", "b", "c"]).set(little_room))
+        .long();
     table
         .bug(
             "accepts-stale-reply",
@@ -72,7 +73,8 @@ fn of_safety(suite: &mut Suite) {
                 *first = node.state.volatile.first;
             }
         })
-        .breaks(ITS_OWN, writer(2, &["a", "b"]));
+        .breaks(ITS_OWN, writer(2, &["a", "b"]))
+        .long();
     table
         .bug(
             "replies-twice",
@@ -91,7 +93,8 @@ fn of_safety(suite: &mut Suite) {
                 }
             }
         })
-        .breaks(ANSWERED_ONCE, writer(2, &["a", "b"]));
+        .breaks(ANSWERED_ONCE, writer(2, &["a", "b"]))
+        .long();
     table
         .bug(
             "unbounded-batch",
@@ -104,7 +107,8 @@ fn of_safety(suite: &mut Suite) {
                 send_queue(node);
             }
         })
-        .breaks(BOUNDS, writers(2, &["a", "b", "c", "d"]));
+        .breaks(BOUNDS, writers(2, &["a", "b", "c", "d"]))
+        .long();
 }
 
 fn of_liveness_and_memory(suite: &mut Suite) {
@@ -119,7 +123,8 @@ fn of_liveness_and_memory(suite: &mut Suite) {
             node.outputs
                 .retain(|output| *output != Output::SetTimer(Timer::Linger));
         })
-        .breaks(CALLS_RETURN, writer(2, &["a", "b"]));
+        .breaks(CALLS_RETURN, writer(2, &["a", "b"]))
+        .long();
     table
         .bug("no-retry", "a batcher does not send a lost batch again")
         .changes("send")
@@ -127,7 +132,8 @@ fn of_liveness_and_memory(suite: &mut Suite) {
             node.outputs
                 .retain(|output| *output != Output::SetTimer(Timer::Retry));
         })
-        .breaks(CALLS_RETURN, writer(2, &["a", "b"]));
+        .breaks(CALLS_RETURN, writer(2, &["a", "b"]))
+        .long();
     table
         .again("no-retry")
         .named(
@@ -135,7 +141,8 @@ fn of_liveness_and_memory(suite: &mut Suite) {
             "a batcher that still reaches the server does not repeat a lost batch",
         )
         .breaks(SERVES_WHILE_PARTITION, writer(3, &["a", "b"]))
-        .with(|model| under_partitions(model.except(CALLS_RETURN)));
+        .with(|model| under_partitions(model.except(CALLS_RETURN)))
+        .long();
     table
         .bug(
             "keeps-all-outcomes",
@@ -149,7 +156,8 @@ fn of_liveness_and_memory(suite: &mut Suite) {
                 }
             }
         })
-        .breaks(TIDY, writer(2, &["a", "b", "c"]));
+        .breaks(TIDY, writer(2, &["a", "b", "c"]))
+        .long();
 }
 
 /// The correct code fails too, if an assumption is false.
@@ -165,7 +173,8 @@ fn of_assumptions(suite: &mut Suite) {
             "the server's disk loses an answered item, and the server waits for it",
         )
         .breaks(CALLS_RETURN, writer(2, &["a", "b"]).crashes_of(SERVER, 1))
-        .with(lying);
+        .with(lying)
+        .long();
     let reader = writers(3, &["a", "b"]).client_at(SERVER, [read(0)]);
     table
         .bug(
@@ -174,7 +183,8 @@ fn of_assumptions(suite: &mut Suite) {
         )
         .breaks(READ, reader.crashes_of(SERVER, 1))
         .with(reading)
-        .with(lying);
+        .with(lying)
+        .long();
 }
 
 /// Replaces the batch that is sent by the whole queue.

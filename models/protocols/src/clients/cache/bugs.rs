@@ -53,7 +53,8 @@ fn of_staleness(suite: &mut Suite) {
                 node.out.send(from, Message::Written { request, reach });
             }
         })
-        .breaks(EVERYWHERE, writer().client([Get, Get]));
+        .breaks(EVERYWHERE, writer().client([Get, Get]))
+        .long();
     table
         .bug(
             "age-from-answer",
@@ -67,7 +68,8 @@ fn of_staleness(suite: &mut Suite) {
                 fetch.ticks = 0;
             }
         })
-        .breaks(AGE, writer().client([Get, Get]));
+        .breaks(AGE, writer().client([Get, Get]))
+        .long();
     table
         .bug(
             "always-falls-back",
@@ -82,7 +84,8 @@ fn of_staleness(suite: &mut Suite) {
                 *fallback = Fallback::Within(u32::MAX);
             }
         })
-        .breaks(BOUND, nodes(2).client([Get, GetCurrent]));
+        .breaks(BOUND, nodes(2).client([Get, GetCurrent]))
+        .long();
 }
 
 fn of_fetches(suite: &mut Suite) {
@@ -95,7 +98,8 @@ fn of_fetches(suite: &mut Suite) {
         )
         .changes("boot")
         .before_boot(|durable| durable.incarnation = 0)
-        .breaks(CURRENT, two_current().crashes(1));
+        .breaks(CURRENT, two_current().crashes(1))
+        .long();
     table
         .bug(
             "joins-running-fetch",
@@ -112,7 +116,8 @@ fn of_fetches(suite: &mut Suite) {
                 }
             }
         })
-        .breaks(CURRENT, writer().client([GetCurrent]).client([Get]));
+        .breaks(CURRENT, writer().client([GetCurrent]).client([Get]))
+        .long();
     table
         .bug(
             "accepts-stale-reply",
@@ -126,7 +131,8 @@ fn of_fetches(suite: &mut Suite) {
                 request.number = fetch.number;
             }
         })
-        .breaks(NEVER_BACK, two_current());
+        .breaks(NEVER_BACK, two_current())
+        .long();
 }
 
 fn of_calls(suite: &mut Suite) {
@@ -139,7 +145,8 @@ fn of_calls(suite: &mut Suite) {
                 node.state.durable.executed = Map::default();
             }
         })
-        .breaks(REFINES, writer());
+        .breaks(REFINES, writer())
+        .long();
     table
         .bug(
             "drops-overtaken-puts",
@@ -152,7 +159,8 @@ fn of_calls(suite: &mut Suite) {
                 if executed.any(|(cache, later)| *cache == from && request < *later)))
         })
         .breaks(OVERTAKEN, writer().client([Put]))
-        .with(with_overtaking);
+        .with(with_overtaking)
+        .long();
     table
         .bug(
             "no-timeout",
@@ -163,7 +171,8 @@ fn of_calls(suite: &mut Suite) {
             node.outputs
                 .retain(|output| !matches!(output, Output::SetTimer(Timer::Timeout(_))));
         })
-        .breaks(CALLS_RETURN, writer().client([GetCurrent]));
+        .breaks(CALLS_RETURN, writer().client([GetCurrent]))
+        .long();
     table
         .bug(
             "timeout-counts-as-stored",
@@ -178,7 +187,8 @@ fn of_calls(suite: &mut Suite) {
                 }
             }
         })
-        .breaks(ANSWERS_FIT, writer());
+        .breaks(ANSWERS_FIT, writer())
+        .long();
     table
         .bug(
             "never-hits",
@@ -190,7 +200,8 @@ fn of_calls(suite: &mut Suite) {
                 *need = Need::Current;
             }
         })
-        .breaks(HITS, writer().client([Get, Get]));
+        .breaks(HITS, writer().client([Get, Get]))
+        .long();
     table
         .bug(
             "lying-disk",
@@ -200,7 +211,8 @@ fn of_calls(suite: &mut Suite) {
         .with(|model| {
             let model = model.disk(DiskModel::Lying);
             model.outside_specification("a disk loses writes that it acknowledged")
-        });
+        })
+        .long();
 }
 
 pub(super) fn is_fetch(output: &Output<Cache>) -> bool {

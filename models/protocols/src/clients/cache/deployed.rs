@@ -68,7 +68,8 @@ fn models(suite: &mut Suite) {
         .with(reaching(
             "a get is behind, and within its bound",
             Reached::Behind,
-        ));
+        ))
+        .long();
     table
         .holds(
             "deployed-fallback",
@@ -98,7 +99,8 @@ fn models(suite: &mut Suite) {
         .holds("deployed-busy", crowd.client([GetOther]))
         .about("the cache has no room for all calls, and a further client calls the store")
         .with(|model| obsolete::dropped(model).client_at(STORE, [call(Put, 50)]))
-        .with(reaching("a cache is busy", Reached::Busy));
+        .with(reaching("a cache is busy", Reached::Busy))
+        .long();
     let two_caches = nodes(4).set(|cache: &mut Cache| _ = cache.caches.remove(STRANGER));
     table
         .holds("stranger", two_caches.client([Put, Get]))
@@ -120,7 +122,8 @@ fn bugs(suite: &mut Suite) {
                 node.outputs.push(Output::SetTimer(Timer::Tick));
             }
         })
-        .breaks(STEADY_TICKS, race());
+        .breaks(STEADY_TICKS, race())
+        .long();
     table
         .bug(
             "waits-for-all-caches",
@@ -135,7 +138,8 @@ fn bugs(suite: &mut Suite) {
             Handling::ignore_if(settles)
         })
         .breaks(SERVES_WHILE_PARTITION, race())
-        .with(|model| model.except(CALLS_RETURN));
+        .with(|model| model.except(CALLS_RETURN))
+        .long();
     table
         .bug(
             "keeps-expired-values",
@@ -153,7 +157,8 @@ fn bugs(suite: &mut Suite) {
                 }
             }
         })
-        .breaks(FREED, race());
+        .breaks(FREED, race())
+        .long();
     table
         .bug(
             "ticks-once",
@@ -166,7 +171,8 @@ fn bugs(suite: &mut Suite) {
                     .retain(|output| *output != Output::SetTimer(Timer::Tick));
             }
         })
-        .breaks(FREED, race());
+        .breaks(FREED, race())
+        .long();
 }
 
 /// Lets the stranger forge requests and answers. Their request ids match those of the client's

@@ -71,7 +71,8 @@ fn models(suite: &mut Suite) {
             "a get is behind, and within its bound",
             Reached::Behind,
         ))
-        .with(crashing_before_an_invalidation);
+        .with(crashing_before_an_invalidation)
+        .long();
     table
         .holds("two-caches", nodes(3).client([Put, Get]).client([Get]))
         .with(everywhere())
@@ -89,8 +90,11 @@ fn models(suite: &mut Suite) {
             writer(2).client([Get, GetCurrentOrAged(1)]).crashes(1),
         )
         .with(crashing_before_an_invalidation)
-        .with(reaching("a get falls back", Reached::FellBack));
-    table.holds("two-puts", writer(3).client([Put]).crashes(1));
+        .with(reaching("a get falls back", Reached::FellBack))
+        .long();
+    table
+        .holds("two-puts", writer(3).client([Put]).crashes(1))
+        .long();
     table
         .holds("overtaking", writer(2).client([Put]))
         .about("the store gets the puts in any order")

@@ -18,6 +18,7 @@ use crate::common::properties::{CALLS_RETURN, EXECUTED_ONCE, SERVES_WHILE_PARTIT
 
 pub(super) fn add(suite: &mut Suite) {
     of_sessions(suite);
+    of_recorded_results(suite);
     of_the_breaker(suite);
     of_the_bulkhead(suite);
     of_retries_and_assumptions(suite);
@@ -52,7 +53,8 @@ fn of_sessions(suite: &mut Suite) {
                 request.operation = *operation;
             }
         })
-        .breaks(ONE_REQUEST, one_id(3));
+        .breaks(ONE_REQUEST, one_id(3))
+        .long();
     table
         .bug(
             "declined-is-fresh",
@@ -68,7 +70,13 @@ fn of_sessions(suite: &mut Suite) {
             }
         })
         .breaks(DECLINED, too_much())
-        .with(declines);
+        .with(declines)
+        .long();
+}
+
+fn of_recorded_results(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    let two = || one_each(3, 2).set(one_retry);
     table
         .bug(
             "collects-one-too-many",
@@ -85,7 +93,8 @@ fn of_sessions(suite: &mut Suite) {
                 sessions.collect(request.request_id.client, request.acknowledged);
             }
         })
-        .breaks(EXECUTED_ONCE, collected(3));
+        .breaks(EXECUTED_ONCE, collected(3))
+        .long();
     table
         .bug(
             "latest-result",
@@ -102,7 +111,8 @@ fn of_sessions(suite: &mut Suite) {
                 }
             }
         })
-        .breaks(ONE_RESULT, two());
+        .breaks(ONE_RESULT, two())
+        .long();
     table
         .bug(
             "new-id-per-attempt",
@@ -120,7 +130,8 @@ fn of_sessions(suite: &mut Suite) {
                 }
             }
         })
-        .breaks(EXECUTED_ONCE, two());
+        .breaks(EXECUTED_ONCE, two())
+        .long();
 }
 
 fn of_the_breaker(suite: &mut Suite) {
@@ -183,7 +194,8 @@ fn of_the_breaker(suite: &mut Suite) {
                 retry(node, call_id, pending);
             }
         })
-        .breaks(OPEN, fragile(2).set(one_retry));
+        .breaks(OPEN, fragile(2).set(one_retry))
+        .long();
 }
 
 fn of_the_bulkhead(suite: &mut Suite) {
@@ -202,7 +214,8 @@ fn of_the_bulkhead(suite: &mut Suite) {
         .breaks(
             NOTHING_LEFT,
             one_each(2, 2).set(|service| service.share = 1),
-        );
+        )
+        .long();
     table
         .again("permit-leaks")
         .named(
@@ -210,7 +223,8 @@ fn of_the_bulkhead(suite: &mut Suite) {
             "the calls of a caller that is cut off stay in its bulkhead",
         )
         .breaks(SERVES_WHILE_PARTITION, one_each(3, 2).set(all_limits))
-        .with(|model| under_partitions(model.except(NOTHING_LEFT)));
+        .with(|model| under_partitions(model.except(NOTHING_LEFT)))
+        .long();
     table
         .bug(
             "permit-released-twice",
@@ -224,7 +238,8 @@ fn of_the_bulkhead(suite: &mut Suite) {
                 node.state.volatile.bulkhead.release(Tenant(0));
             }
         })
-        .breaks(SHARES, tenants());
+        .breaks(SHARES, tenants())
+        .long();
     table
         .bug("one-pool", "all tenants have one share in common")
         .changes("bulkhead::Bulkhead::admit")
@@ -236,7 +251,8 @@ fn of_the_bulkhead(suite: &mut Suite) {
             }
             Handling::ignore_if(is_full)
         })
-        .breaks(NOBODY_SHED, tenants());
+        .breaks(NOBODY_SHED, tenants())
+        .long();
 }
 
 fn of_retries_and_assumptions(suite: &mut Suite) {
@@ -252,7 +268,8 @@ fn of_retries_and_assumptions(suite: &mut Suite) {
                 node.state.volatile.budget = Budget::new(node.machine.retry);
             }
         })
-        .breaks(PAID, one_each(2, 2).set(earned_retries));
+        .breaks(PAID, one_each(2, 2).set(earned_retries))
+        .long();
     table
         .bug("no-timeout", "an attempt has no time-out")
         .changes("attempt")
@@ -260,7 +277,8 @@ fn of_retries_and_assumptions(suite: &mut Suite) {
             node.outputs
                 .retain(|output| !matches!(output, Output::SetTimer(Timer::Attempt(..))));
         })
-        .breaks(CALLS_RETURN, one_each(2, 2));
+        .breaks(CALLS_RETURN, one_each(2, 2))
+        .long();
     let crashing = one_each(3, 2).set(one_retry).crashes_of(SERVER, 1);
     table
         .bug(
@@ -271,7 +289,8 @@ fn of_retries_and_assumptions(suite: &mut Suite) {
         .with(|model| {
             let model = model.disk(DiskModel::Lying);
             model.outside_specification("a disk loses writes that it acknowledged")
-        });
+        })
+        .long();
     table
         .bug(
             "no-minimum-budget",
@@ -280,7 +299,8 @@ fn of_retries_and_assumptions(suite: &mut Suite) {
         .changes("retry::Budget::grant")
         .set(|service| service.retry.granted_percent = 0)
         .breaks(FILLS, called_again())
-        .with(fills);
+        .with(fills)
+        .long();
 }
 
 fn is_unknown(output: &Output<Service>) -> bool {

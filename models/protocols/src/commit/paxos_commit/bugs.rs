@@ -84,7 +84,8 @@ fn of_acceptors(suite: &mut Suite) {
                 }
             }
         })
-        .breaks(AC1, pair());
+        .breaks(AC1, pair())
+        .long();
     table
         .bug(
             "refuses-silently",
@@ -95,7 +96,8 @@ fn of_acceptors(suite: &mut Suite) {
             node.outputs
                 .retain(|output| !matches!(sent(output), Some(Message::Overtaken { .. })));
         })
-        .breaks(FINISHED, pair());
+        .breaks(FINISHED, pair())
+        .long();
 }
 
 fn of_proposals(suite: &mut Suite) {
@@ -134,7 +136,8 @@ fn of_proposals(suite: &mut Suite) {
                 *values = Values::default();
             }
         })
-        .breaks(AC1, lone_with(1));
+        .breaks(AC1, lone_with(1))
+        .long();
     table
         .bug(
             "prepared-without-vote",
@@ -152,7 +155,8 @@ fn of_proposals(suite: &mut Suite) {
                 *values = values.or(all_prepared(leading));
             }
         })
-        .breaks(AC2, lone_with(1));
+        .breaks(AC2, lone_with(1))
+        .long();
     table
         .bug(
             "lowest-ballot",
@@ -171,7 +175,8 @@ fn of_proposals(suite: &mut Suite) {
                 prefer_lowest(leading, accepted, values);
             }
         })
-        .breaks(AC1, pair());
+        .breaks(AC1, pair())
+        .long();
 }
 
 fn of_counting(suite: &mut Suite) {
@@ -200,7 +205,8 @@ fn of_counting(suite: &mut Suite) {
                 unchecked::record_acceptance(leading, other, values);
             }
         })
-        .breaks(AC1, lone_with(3));
+        .breaks(AC1, lone_with(3))
+        .long();
     table
         .bug(
             "counts-earlier-ballots",
@@ -219,7 +225,8 @@ fn of_counting(suite: &mut Suite) {
             }
         })
         .breaks(AC1, lone_with(3).limit(rounds(2)))
-        .with(reduced);
+        .with(reduced)
+        .long();
     table
         .bug(
             "one-instance",
@@ -238,7 +245,8 @@ fn of_counting(suite: &mut Suite) {
                 *values = all_prepared(leading);
             }
         })
-        .breaks(AC2, pair_with(1));
+        .breaks(AC2, pair_with(1))
+        .long();
     table
         .bug(
             "ballots-reused",
@@ -252,7 +260,8 @@ fn of_counting(suite: &mut Suite) {
             Handling::Ignore
         })
         .breaks(AC1, lone_with(2).set(quorums(1, 2)).crashes(1))
-        .with(reduced);
+        .with(reduced)
+        .long();
 }
 
 fn of_leaders_that_stall(suite: &mut Suite) {
@@ -277,7 +286,8 @@ fn of_leaders_that_stall(suite: &mut Suite) {
             }
             Handling::Pass
         })
-        .breaks(FINISHED, pair());
+        .breaks(FINISHED, pair())
+        .long();
     table
         .bug(
             "one-leader-restarts",
@@ -288,7 +298,8 @@ fn of_leaders_that_stall(suite: &mut Suite) {
             let me = node.machine.me;
             Handling::ignore_if(matches!(timer, Timer::Lead(of) if of.coordinator != me))
         })
-        .breaks(FINISHED, pair().limit(coordinated_by(2..3)).crashes(1));
+        .breaks(FINISHED, pair().limit(coordinated_by(2..3)).crashes(1))
+        .long();
     table
         .again("one-leader-restarts")
         .named(
@@ -296,9 +307,8 @@ fn of_leaders_that_stall(suite: &mut Suite) {
             "only the coordinator leads, and a participant cannot hear it",
         )
         .breaks(UNDER_PARTITIONS, pair())
-        .with(|model| {
-            with_permanent_partitions(model).only(&[UNDER_PARTITIONS.name, REFINES.name])
-        });
+        .with(|model| with_permanent_partitions(model).only(&[UNDER_PARTITIONS.name, REFINES.name]))
+        .long();
     table
         .bug("no-retries", "no message is sent again")
         .changes("on_timer")
@@ -311,7 +321,8 @@ fn of_leaders_that_stall(suite: &mut Suite) {
                 ),
             })
         })
-        .breaks(CALLS_RETURN, pair());
+        .breaks(CALLS_RETURN, pair())
+        .long();
 }
 
 fn of_votes(suite: &mut Suite) {
@@ -331,7 +342,8 @@ fn of_votes(suite: &mut Suite) {
             }
             Handling::Pass
         })
-        .breaks(AC1, pair());
+        .breaks(AC1, pair())
+        .long();
     table
         .bug(
             "proposes-twice",
@@ -353,7 +365,8 @@ fn of_votes(suite: &mut Suite) {
                     .broadcast(node.machine.acceptors.members(), &proposal);
             }
         })
-        .breaks(AC1, lone_with(3));
+        .breaks(AC1, lone_with(3))
+        .long();
     table
         .bug(
             "vote-forgotten",
@@ -361,7 +374,8 @@ fn of_votes(suite: &mut Suite) {
         )
         .changes("on_prepare")
         .before_boot(forget_votes)
-        .breaks(AC1, pair_with(1).client([write("B", 2)]).crashes(1));
+        .breaks(AC1, pair_with(1).client([write("B", 2)]).crashes(1))
+        .long();
 }
 
 fn of_participants(suite: &mut Suite) {
@@ -373,14 +387,16 @@ fn of_participants(suite: &mut Suite) {
         )
         .changes("boot")
         .after_boot(|node| node.outputs.clear())
-        .breaks(FINISHED, pair().crashes(1));
+        .breaks(FINISHED, pair().crashes(1))
+        .long();
     table
         .again("vote-forgotten")
         .named(
             "yes-vote-not-durable",
             "a participant does not write its yes vote to disk",
         )
-        .breaks(VOTES_KEPT, pair().crashes(1));
+        .breaks(VOTES_KEPT, pair().crashes(1))
+        .long();
     table
         .bug(
             "duplicate-resets-timer",
@@ -402,7 +418,8 @@ fn of_participants(suite: &mut Suite) {
             }
             Handling::Pass
         })
-        .breaks(FINISHED, pair());
+        .breaks(FINISHED, pair())
+        .long();
     let in_a_row = apart(1).client([write("A", 2), write("B", 2)]);
     table
         .bug(
@@ -411,7 +428,8 @@ fn of_participants(suite: &mut Suite) {
         )
         .changes("boot")
         .after_boot(|node| node.durable.incarnation = 1)
-        .breaks(AC2, in_a_row.crashes(1));
+        .breaks(AC2, in_a_row.crashes(1))
+        .long();
     table
         .bug(
             "prepares-again",
@@ -426,7 +444,8 @@ fn of_participants(suite: &mut Suite) {
                 branches.known.remove(transaction);
             }
         })
-        .breaks(AC4, pair_with(1));
+        .breaks(AC4, pair_with(1))
+        .long();
 }
 
 fn of_locks(suite: &mut Suite) {
@@ -463,7 +482,8 @@ fn of_locks(suite: &mut Suite) {
             node.state.durable.branches.known.merge_left(&all);
             Handling::Ignore
         })
-        .breaks(ONE_LOCK, with_rival(pair()));
+        .breaks(ONE_LOCK, with_rival(pair()))
+        .long();
     table
         .again("locks-nothing")
         .named(
@@ -485,7 +505,8 @@ fn of_assumptions(suite: &mut Suite) {
         .changes("leader::Leading::promised")
         .set(quorums(1, 2))
         .breaks(AC1, pair())
-        .with(move |model| model.outside_specification(disjoint));
+        .with(move |model| model.outside_specification(disjoint))
+        .long();
     table
         .bug(
             "small-phase-two-quorum",
@@ -494,26 +515,30 @@ fn of_assumptions(suite: &mut Suite) {
         .changes("leader::Leading::outcome")
         .set(quorums(2, 1))
         .breaks(AC1, pair())
-        .with(move |model| model.outside_specification(disjoint));
+        .with(move |model| model.outside_specification(disjoint))
+        .long();
     table
         .bug("lying-disk", "a disk loses an acknowledged write")
         .breaks(AC1, pair().crashes(1))
         .with(|model| {
             let model = model.disk(DiskModel::Lying);
             model.outside_specification("a disk loses a write that it has acknowledged")
-        });
+        })
+        .long();
 
     // Every crash is permanent, and may be that of an acceptor.
     let mut table = suite.table(|bounds| stopping(bounds, bounds.crashes as usize));
     table
         .bug("majority-stays-down", "F + 1 acceptors crash permanently")
-        .breaks(AC5, pair().crashes(2));
+        .breaks(AC5, pair().crashes(2))
+        .long();
     table
         .bug(
             "only-acceptor-stays-down",
             "with F = 0, as in two-phase commit, the only acceptor crashes permanently",
         )
-        .breaks(AC5, pair_with(1).crashes(1));
+        .breaks(AC5, pair_with(1).crashes(1))
+        .long();
     table
         .again("one-leader-restarts")
         .named(

@@ -183,7 +183,8 @@ fn models(suite: &mut Suite) {
 
     table
         .holds("acceptors-apart", pair_with(3))
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     table
         .holds("all-apart", lone_with(3).crashes(1))
         .by_subsumption()

@@ -66,7 +66,8 @@ fn of_votes(suite: &mut Suite) {
         )
         .changes("branches::Branches::vote")
         .before_boot(|disk| forget_votes(&mut disk.branches))
-        .breaks(AC1, coordinated(2).crashes(1));
+        .breaks(AC1, coordinated(2).crashes(1))
+        .long();
     table
         .bug(
             "abort-in-doubt",
@@ -95,7 +96,8 @@ fn of_votes(suite: &mut Suite) {
                 branches.known.remove(transaction);
             }
         })
-        .breaks(AC4, coordinated(2));
+        .breaks(AC4, coordinated(2))
+        .long();
     table
         .bug(
             "no-retries",
@@ -105,7 +107,8 @@ fn of_votes(suite: &mut Suite) {
         .on_timer(|_, timer| {
             Handling::ignore_if(matches!(timer, Timer::Retry(_) | Timer::TimeOut(_)))
         })
-        .breaks(CALLS_RETURN, coordinated(2));
+        .breaks(CALLS_RETURN, coordinated(2))
+        .long();
 }
 
 fn of_decisions(suite: &mut Suite) {
@@ -133,7 +136,8 @@ fn of_decisions(suite: &mut Suite) {
             }
             Handling::Pass
         })
-        .breaks(AC1, coordinated(2));
+        .breaks(AC1, coordinated(2))
+        .long();
     table
         .bug(
             "record-not-forced",
@@ -149,7 +153,8 @@ fn of_decisions(suite: &mut Suite) {
         )
         .changes("boot")
         .after_boot(|node| node.durable.incarnation = 1)
-        .breaks(AC2, two_in_a_row().crashes(1));
+        .breaks(AC2, two_in_a_row().crashes(1))
+        .long();
 }
 
 fn of_liveness(suite: &mut Suite) {
@@ -176,7 +181,8 @@ fn of_liveness(suite: &mut Suite) {
         )
         .changes("on_timer")
         .on_timer(|_, timer| Handling::ignore_if(matches!(timer, Timer::Inquire(_))))
-        .breaks(FINISHED, coordinated(2));
+        .breaks(FINISHED, coordinated(2))
+        .long();
     table
         .bug(
             "record-never-ended",
@@ -186,7 +192,8 @@ fn of_liveness(suite: &mut Suite) {
         .on_message(|_, _, message| {
             Handling::ignore_if(matches!(message, Message::Acknowledge { .. }))
         })
-        .breaks(FINISHED, coordinated(2));
+        .breaks(FINISHED, coordinated(2))
+        .long();
     table
         .bug(
             "asks-only-the-coordinator",
@@ -203,7 +210,8 @@ fn of_liveness(suite: &mut Suite) {
             Handling::Ignore
         })
         .breaks(UNDER_PARTITIONS, coordinated(2))
-        .with(with_permanent_partitions);
+        .with(with_permanent_partitions)
+        .long();
     table
         .again("no-inquiry")
         .named(
@@ -306,7 +314,8 @@ fn of_assumptions(suite: &mut Suite) {
         .with(|model| {
             let model = model.disk(DiskModel::Lying);
             model.outside_specification("a disk loses a write that it has acknowledged")
-        });
+        })
+        .long();
 }
 
 fn forget_votes(branches: &mut Branches) {

@@ -77,12 +77,14 @@ fn models(suite: &mut Suite) {
         .holds("crash-and-partition", partitioned.crashes(1))
         .with(crashing)
         .with(cut_off)
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     let partitioned = peers(3).partitions(Partition::all(3), 1);
     table
         .holds("coordinator-takes-part", partitioned.crashes(1))
         .about("any participant may coordinate")
-        .with(cut_off);
+        .with(cut_off)
+        .long();
     table
         .holds("two-transactions-crash", rivals(2).crashes(1))
         .with(crashing);

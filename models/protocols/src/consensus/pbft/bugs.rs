@@ -65,16 +65,19 @@ fn of_quorums(suite: &mut Suite) {
             "two-byzantine",
             "two of four replicas are Byzantine, the primary among them",
         )
-        .breaks(AGREEMENT, rivals(4, &[0, 1], 1));
+        .breaks(AGREEMENT, rivals(4, &[0, 1], 1))
+        .long();
     table
         .bug(
             "two-byzantine-backups",
             "two of four replicas are Byzantine, neither of them ever primary",
         )
-        .breaks(AGREEMENT, rivals(4, &[2, 3], 2));
+        .breaks(AGREEMENT, rivals(4, &[2, 3], 2))
+        .long();
     table
         .bug("three-replicas", "three replicas have quorums of n - f = 2")
-        .breaks(AGREEMENT, rivals(3, &[0], 1).set(quorums(1, 2)));
+        .breaks(AGREEMENT, rivals(3, &[0], 1).set(quorums(1, 2)))
+        .long();
     table
         .bug(
             "three-replicas-no-faults",
@@ -103,17 +106,20 @@ fn of_quorums(suite: &mut Suite) {
         )
         .changes("ordering::certificate")
         .set(|replica| replica.sizes.prepares = 1)
-        .breaks(UNIQUE, four(0, 1));
+        .breaks(UNIQUE, four(0, 1))
+        .long();
     table
         .bug("few-commits", "2f commits make a batch committed")
         .changes("ordering::has_enough_commits")
         .set(|replica| replica.sizes.commits = 2)
-        .breaks(AGREEMENT, four(0, 2));
+        .breaks(AGREEMENT, four(0, 2))
+        .long();
     table
         .bug("few-view-changes", "f + 1 view changes start a view")
         .changes("view_change::try_begin_view")
         .set(|replica| replica.sizes.view_changes = 2)
-        .breaks(AGREEMENT, four(0, 2));
+        .breaks(AGREEMENT, four(0, 2))
+        .long();
     suite
         .table(safety::model)
         .bug(
@@ -122,7 +128,8 @@ fn of_quorums(suite: &mut Suite) {
         )
         .changes("checkpoints::count_checkpoint")
         .set(|replica| replica.sizes.checkpoints = 2)
-        .breaks(STABLE, four(3, 1).set(checkpoints));
+        .breaks(STABLE, four(3, 1).set(checkpoints))
+        .long();
 }
 
 fn of_signatures(suite: &mut Suite) {
@@ -146,7 +153,8 @@ fn of_signatures(suite: &mut Suite) {
             "signatures are not verified, and the primary invents a request",
         )
         .changes("batching::is_well_formed")
-        .breaks(VALIDITY, inventing);
+        .breaks(VALIDITY, inventing)
+        .long();
 }
 
 fn of_votes(suite: &mut Suite) {
@@ -230,7 +238,8 @@ fn of_votes(suite: &mut Suite) {
                 order.value.0.view = node.state.durable.view;
             }
         })
-        .breaks(UNIQUE, four(0, 2));
+        .breaks(UNIQUE, four(0, 2))
+        .long();
     table
         .bug("orders-forgotten", "a restart forgets the accepted orders")
         .changes("boot")
@@ -311,7 +320,8 @@ fn of_execution(suite: &mut Suite) {
                 stable.proof = enough();
             }
         })
-        .breaks(ONE_STATE, forging.set(checkpoints));
+        .breaks(ONE_STATE, forging.set(checkpoints))
+        .long();
     table
         .bug(
             "checkpoint-vote-forgotten",
@@ -320,5 +330,6 @@ fn of_execution(suite: &mut Suite) {
         )
         .changes("checkpoints::restore_checkpoint_votes")
         .after_boot(|node| node.volatile.checkpoints = Map::default())
-        .breaks(SERVES, one_request(3, 1, 1).set(checkpoints));
+        .breaks(SERVES, one_request(3, 1, 1).set(checkpoints))
+        .long();
 }

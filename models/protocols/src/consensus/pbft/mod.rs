@@ -89,18 +89,21 @@ fn with_byzantine_clients(suite: &mut Suite) {
     let mut table = suite
         .table(safety::reduced)
         .about("each client is a Byzantine node");
-    table.holds("byzantine-first-primary", four(0, 2));
-    table.holds("byzantine-second-primary", four(1, 2));
-    table.holds("byzantine-backup", four(2, 2));
+    table.holds("byzantine-first-primary", four(0, 2)).long();
+    table.holds("byzantine-second-primary", four(1, 2)).long();
+    table.holds("byzantine-backup", four(2, 2)).long();
     let two_requests = replicas(4, &[0], 1).client([put("A"), put("B")]);
     table
         .holds("one-id-two-requests", two_requests.limit(sequences(2)))
-        .about("the requests have one id");
+        .about("the requests have one id")
+        .long();
     table.holds(
         "checkpoint-byzantine-primary",
         one_request(0, 1, 2).set(checkpoints),
     );
-    table.holds("five-replicas-need-four", rivals(5, &[0], 1));
+    table
+        .holds("five-replicas-need-four", rivals(5, &[0], 1))
+        .long();
     table
         .holds("three-replicas-need-three", three(0, 2))
         // A new view needs the view change of every replica, so it carries every certificate, and
@@ -116,7 +119,9 @@ fn with_byzantine_clients(suite: &mut Suite) {
 
 fn with_correct_clients(suite: &mut Suite) {
     let mut table = suite.table(clients::model).about("each client is a node");
-    table.holds("one-client", replying(sum(5)).client([increment(), get()]));
+    table
+        .holds("one-client", replying(sum(5)).client([increment(), get()]))
+        .long();
     let optimistic = replying(sum(1)).set(optimistic_reads);
     table.holds("reads", optimistic.client([increment(), get()]));
     let confirming = replying(Reply::Done).limit(one_id);
@@ -148,14 +153,16 @@ fn with_one_deployed_request(suite: &mut Suite) {
             first_primary(Behaviour::Votes),
         )
         .with(replacing_the_primary)
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     let inventing = replicas(4, &[0], 1).client([increment()]).limit(|limits| {
         limits.invented = Some(request(NodeId(0), get()));
         limits.false_reply = Some(sum(5));
     });
     table
         .holds("deployed-one-request-one-view", inventing)
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     table
         .holds("deployed-one-request", first_primary(Behaviour::All))
         .by_subsumption()
@@ -168,7 +175,9 @@ fn with_fused_steps(suite: &mut Suite) {
         .table(safety::fused)
         .about("fused steps; each client is a Byzantine node");
     let collecting = |byzantine| one_request(byzantine, 2, 2).set(checkpoints);
-    table.holds("fused-three-views-byzantine-first", four(0, 3));
+    table
+        .holds("fused-three-views-byzantine-first", four(0, 3))
+        .long();
     table
         .holds("fused-three-views-byzantine-second", four(1, 3))
         .deep();

@@ -60,7 +60,8 @@ fn of_counting_votes(suite: &mut Suite) {
         .bug("term-forgotten", "neither term nor vote is on disk")
         .changes("boot")
         .before_boot(|disk| (disk.term, disk.vote) = (Term(0), None))
-        .breaks(ELECTION_SAFETY, one_term(3).crashes(1));
+        .breaks(ELECTION_SAFETY, one_term(3).crashes(1))
+        .long();
     table
         .bug(
             "vote-counted-twice",
@@ -172,7 +173,8 @@ fn of_voting(suite: &mut Suite) {
         .breaks(
             LEADER_COMPLETENESS,
             two_terms(3).client([Put("A"), Put("B")]),
-        );
+        )
+        .long();
     table
         .bug(
             "vote-outlives-its-term",
@@ -212,7 +214,8 @@ fn of_committing(suite: &mut Suite) {
         .bug("log-forgotten", "the log is not on disk")
         .changes("boot")
         .before_boot(|disk| disk.log.truncate(Index(0)))
-        .breaks(MATCH_INDEX, one_term(2).crashes(1).client([Put("A")]));
+        .breaks(MATCH_INDEX, one_term(2).crashes(1).client([Put("A")]))
+        .long();
     table
         .bug(
             "counts-older-terms",
@@ -267,7 +270,8 @@ fn of_replicating(suite: &mut Suite) {
                 node.state.durable.log.truncate(kept);
             }
         })
-        .breaks(LEADER_APPEND_ONLY, one_term(2).client([Put("A"), Put("B")]));
+        .breaks(LEADER_APPEND_ONLY, one_term(2).client([Put("A"), Put("B")]))
+        .long();
     table
         .bug(
             "never-steps-down",
@@ -329,7 +333,8 @@ fn of_log_repair(suite: &mut Suite) {
                 volatile.commit = volatile.commit.min(previous.index);
             }
         })
-        .breaks(SURVIVES, one_term(2).client([Put("A"), Put("B")]));
+        .breaks(SURVIVES, one_term(2).client([Put("A"), Put("B")]))
+        .long();
     suite
         .table(on_fair_runs)
         .bug(
@@ -358,7 +363,8 @@ fn of_log_repair(suite: &mut Suite) {
         .breaks(
             STATE_MACHINE_SAFETY,
             two_terms(3).client([Put("A"), Put("B")]),
-        );
+        )
+        .long();
 }
 
 fn of_accepting_entries(suite: &mut Suite) {
@@ -418,7 +424,8 @@ fn of_accepting_entries(suite: &mut Suite) {
                 *term = node.state.durable.term.max(*term);
             }
         })
-        .breaks(MATCH_INDEX, two_puts());
+        .breaks(MATCH_INDEX, two_puts())
+        .long();
 }
 
 fn of_clients(suite: &mut Suite) {

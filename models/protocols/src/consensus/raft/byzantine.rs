@@ -41,5 +41,6 @@ pub(super) fn add(suite: &mut Suite) {
             model
                 .byzantine(NodeId(2).into(), VotesForAll)
                 .outside_specification("a voter lies")
-        });
+        })
+        .long();
 }

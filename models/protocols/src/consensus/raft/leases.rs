@@ -291,7 +291,8 @@ pub(super) fn add(suite: &mut Suite) {
         .holds("leases-crash", two_rivals().crashes_of(N1, 1))
         .about("both followers campaign, and the lease rests on the one that crashes")
         .with(restarting_under_a_lease)
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     table
         .holds("leases-transfer", transferring())
         .by_subsumption();
@@ -300,6 +301,7 @@ pub(super) fn add(suite: &mut Suite) {
         .about("the read goes to the holder of the lease")
         // The leader has already begun its round.
         .with(|model| model.never(kind!(fire Timer::Heartbeat)))
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     bugs::add(suite);
 }

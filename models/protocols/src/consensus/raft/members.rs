@@ -164,7 +164,8 @@ fn models(suite: &mut Suite) {
     };
     table
         .holds("one-by-one-members", with_spare(2).client(changes))
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     table.holds("joint-members", replacing(2)).with(|model| {
         model
             .except(OVERWRITTEN)
@@ -185,7 +186,8 @@ fn models(suite: &mut Suite) {
         .by_subsumption();
     table
         .holds("leader-of-four-removed", leader_of_four())
-        .with(with_one_leader);
+        .with(with_one_leader)
+        .long();
     let obsolete = SoundnessCheck::obsolete;
     let learning = with_spare(1).client([Change(AddLearner(N2))]);
     table.sound(obsolete, "obsolete with a learner", learning);
@@ -255,7 +257,8 @@ fn bugs_of_liveness(suite: &mut Suite) {
              member is down",
         )
         .breaks(A_LEADER_COMMITS, leader_of_four())
-        .with(drop_obsolete);
+        .with(drop_obsolete)
+        .long();
     let changes = [AddLearner(N2), Remove(N0)].map(Change);
     table
         .bug(
@@ -267,7 +270,8 @@ fn bugs_of_liveness(suite: &mut Suite) {
             let is_stale = |message: &Message| matches!(message, Message::Stale { .. });
             node.outputs.retain(|output| !sends(output, is_stale));
         })
-        .breaks(A_LEADER_COMMITS, with_spare(2).client(changes));
+        .breaks(A_LEADER_COMMITS, with_spare(2).client(changes))
+        .long();
     table
         .bug(
             "answer-from-before-removal",
@@ -312,7 +316,8 @@ fn bugs_of_timing(suite: &mut Suite) {
             let raft = plain(N0, NodeSet::first(3));
             node.volatile.members = raft.members_at(node.durable, node.volatile.commit);
         })
-        .breaks(SECOND_MAJORITY, shrinking().crashes(1));
+        .breaks(SECOND_MAJORITY, shrinking().crashes(1))
+        .long();
     table
         .bug(
             "overlapping-changes",
@@ -323,7 +328,8 @@ fn bugs_of_timing(suite: &mut Suite) {
             Some(command) if has_committed_in_term(node) => propose(node, command),
             _ => Handling::Pass,
         })
-        .breaks(SECOND_MAJORITY, shrinking());
+        .breaks(SECOND_MAJORITY, shrinking())
+        .long();
     table
         .bug(
             "completes-uncommitted-change",
@@ -340,7 +346,8 @@ fn bugs_of_timing(suite: &mut Suite) {
             }
         })
         .breaks(SECOND_MAJORITY, joint_under_load())
-        .with(|model| drop_obsolete(model).contacts(N0.into()));
+        .with(|model| drop_obsolete(model).contacts(N0.into()))
+        .long();
 }
 
 /// A quorum is counted among the wrong nodes.
@@ -389,7 +396,8 @@ fn bugs_of_counting(suite: &mut Suite) {
                 }
             }
         })
-        .breaks(LINEARIZABLE, removed_reader());
+        .breaks(LINEARIZABLE, removed_reader())
+        .long();
     suite
         .table(changing)
         .bug(
@@ -398,7 +406,8 @@ fn bugs_of_counting(suite: &mut Suite) {
         )
         .changes("membership::is_quorum")
         .after_step(|node| node.state.volatile.members.membership.outgoing = NodeSet::EMPTY)
-        .breaks(SECOND_MAJORITY, shrinking_jointly(1));
+        .breaks(SECOND_MAJORITY, shrinking_jointly(1))
+        .long();
 }
 
 /// The entry for a change that a leader is asked for, whether or not the change is permitted.

@@ -102,7 +102,8 @@ fn from_boot(suite: &mut Suite) {
         .table(serving)
         .holds("from-boot", cluster.client([Put("A")]))
         .with(|model| inheriting_a_command(without_old_entries(reduced(model))))
-        .by_subsumption();
+        .by_subsumption()
+        .long();
 }
 
 /// Models with only elections and replication. Their sizes are those that published models of Raft
@@ -117,7 +118,8 @@ fn core_models(suite: &mut Suite) {
             "one-by-one",
             three_puts().limit(terms(2)).set(single_entries),
         )
-        .with(reduced);
+        .with(reduced)
+        .long();
     table
         .holds("three-terms", three_puts().limit(terms(3)))
         .with(reduced)
@@ -144,7 +146,8 @@ fn core_models(suite: &mut Suite) {
         .holds("figure-8", three_puts().limit(terms(4)))
         .about("from the beginning of Figure 8")
         .with(|model| drop_obsolete(model).begins_after(DIVERGED, &FIGURE_8))
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     table
         .holds("five-members", one_put(5))
         .with(|model| without_old_entries(reduced(model)))
@@ -158,11 +161,15 @@ fn option_models(suite: &mut Suite) {
     let polling = |count| two_terms(count).set(no_ops).set(pre_votes);
     table
         .holds("no-ops", nodes(3).limit(terms(3)).set(no_ops))
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     table
         .holds("pre-vote", polling(2))
         .with(|model| model.except(TWO_LEADERS).except(OVERWRITTEN));
-    table.holds("pre-vote-three", polling(3)).by_subsumption();
+    table
+        .holds("pre-vote-three", polling(3))
+        .by_subsumption()
+        .long();
 
     let mut table = suite.table(serving);
     table
@@ -181,7 +188,8 @@ fn option_models(suite: &mut Suite) {
         .with(after_first_commit)
         .with(reading_at_a_deposed_leader)
         .with(|model| without_old_entries(drop_obsolete(model)))
-        .by_subsumption();
+        .by_subsumption()
+        .long();
 
     suite
         .table(on_fair_runs)

@@ -14,7 +14,7 @@ pub(super) fn add(suite: &mut Suite) {
 
     let mut table = suite.table(|bounds| reduced(model(bounds)));
     let (obsolete, symmetry) = (SoundnessCheck::obsolete, SoundnessCheck::symmetric);
-    table.holds("pipelined", two_puts(3));
+    table.holds("pipelined", two_puts(3)).long();
     table.sound(obsolete, "obsolete with pipelining", two_puts(2));
     table.sound(symmetry, "symmetric with pipelining", two_puts(2));
 
@@ -36,5 +36,6 @@ pub(super) fn add(suite: &mut Suite) {
             }
             Handling::Ignore
         })
-        .breaks(A_LEADER_COMMITS, cluster(2).set(no_ops));
+        .breaks(A_LEADER_COMMITS, cluster(2).set(no_ops))
+        .long();
 }

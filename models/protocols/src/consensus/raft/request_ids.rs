@@ -42,7 +42,8 @@ pub(super) fn add(suite: &mut Suite) {
                 }
             }
         })
-        .breaks(LINEARIZABLE, reusing);
+        .breaks(LINEARIZABLE, reusing)
+        .long();
     let retrying = one_term(2).set(one_session).client([Increment, Retry]);
     table
         .bug(
@@ -54,7 +55,8 @@ pub(super) fn add(suite: &mut Suite) {
             let sessions = &mut node.state.volatile.store.sessions;
             *sessions = without_expiry(sessions);
         })
-        .breaks(LINEARIZABLE, retrying.client([Increment]));
+        .breaks(LINEARIZABLE, retrying.client([Increment]))
+        .long();
     table
         .bug(
             "snapshot-omits-expiry",
@@ -71,5 +73,6 @@ pub(super) fn add(suite: &mut Suite) {
             }
         })
         .breaks(STORES, expiring())
-        .with(with_stores);
+        .with(with_stores)
+        .long();
 }

@@ -125,7 +125,8 @@ pub(super) fn add(suite: &mut Suite) {
     let (obsolete, symmetry) = (SoundnessCheck::obsolete, SoundnessCheck::symmetric);
     table
         .holds("snapshots", two_puts(two_terms(3)))
-        .with(with_stores);
+        .with(with_stores)
+        .long();
     table.sound(obsolete, "obsolete with snapshots", one_put(3));
     let crashing = one_put(2).crashes(1);
     table.sound(obsolete, "obsolete with snapshots and a crash", crashing);
@@ -145,7 +146,8 @@ pub(super) fn add(suite: &mut Suite) {
         )
         .changes("snapshot::compact")
         .after_step(|node| node.state.durable.snapshot.store.sessions = Records::default())
-        .breaks(LINEARIZABLE, retrying.crashes(1));
+        .breaks(LINEARIZABLE, retrying.crashes(1))
+        .long();
     suite
         .table(under_load)
         .bug(

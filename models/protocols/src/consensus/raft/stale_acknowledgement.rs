@@ -29,5 +29,9 @@ pub(super) fn bug<M: HasRaft>() -> Bug<M> {
 
 pub(super) fn add(suite: &mut Suite) {
     let bounds = nodes(2).limit(terms(3)).client([Put("A")]);
-    suite.table(model).seed(bug()).breaks(REFINES, bounds);
+    suite
+        .table(model)
+        .seed(bug())
+        .breaks(REFINES, bounds)
+        .long();
 }

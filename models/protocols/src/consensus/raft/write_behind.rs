@@ -293,13 +293,15 @@ pub(super) fn add(suite: &mut Suite) {
         .table(|bounds| model(Early::Refusals, bounds))
         .holds("refusal-before-flush", two_leaders.crashes_of(N2, 1))
         .about("n2 refuses before it writes")
-        .by_subsumption();
+        .by_subsumption()
+        .long();
 
     // Raft assumes that these messages wait for the disk.
     suite
         .table(|bounds| model(Early::Votes, bounds))
         .bug("vote-before-flush", "a vote is sent before the disk has it")
-        .breaks(ELECTION_SAFETY, one_term(3).crashes_of(N2, 1));
+        .breaks(ELECTION_SAFETY, one_term(3).crashes_of(N2, 1))
+        .long();
     suite
         .table(|bounds| model(Early::Acknowledgements, bounds))
         .bug(

@@ -64,7 +64,8 @@ fn of_recovery(suite: &mut Suite) {
             LINEARIZABLE,
             quiet_views(two_clients(), 1).crashes_of(1..3, 2),
         )
-        .with(after_forgotten_proposal);
+        .with(after_forgotten_proposal)
+        .long();
     table
         .bug(
             "transfer-as-published",
@@ -104,7 +105,8 @@ fn of_recovery(suite: &mut Suite) {
             }
         })
         .breaks(SURVIVE, one_change(5).crashes_of(2..4, 2))
-        .with(after_stale_vote);
+        .with(after_stale_vote)
+        .long();
     table
         .bug("disk-lost", "a replica takes a restart for its first boot")
         .changes("on_start")
@@ -145,7 +147,8 @@ fn of_view_changes(suite: &mut Suite) {
                 node.state.volatile.last_normal = 0;
             }
         })
-        .breaks(LINEARIZABLE, quiet_views(two_clients(), 2));
+        .breaks(LINEARIZABLE, quiet_views(two_clients(), 2))
+        .long();
     table
         .bug(
             "starts-view-again",
@@ -160,7 +163,8 @@ fn of_view_changes(suite: &mut Suite) {
             }
         })
         .reads_obsolete_messages()
-        .breaks(SURVIVE, at_primary(3, 1).limit(views(2)));
+        .breaks(SURVIVE, at_primary(3, 1).limit(views(2)))
+        .long();
     table
         .bug(
             "prepares-in-view-change",
@@ -184,7 +188,8 @@ fn of_view_changes(suite: &mut Suite) {
             }
         })
         .reads_obsolete_messages()
-        .breaks(LINEARIZABLE, quiet_views(two_clients(), 1));
+        .breaks(LINEARIZABLE, quiet_views(two_clients(), 1))
+        .long();
 }
 
 fn of_requests(suite: &mut Suite) {
@@ -197,7 +202,8 @@ fn of_requests(suite: &mut Suite) {
                 node.state.volatile.client_table.clear();
             }
         })
-        .breaks(LINEARIZABLE, two_clients());
+        .breaks(LINEARIZABLE, two_clients())
+        .long();
     table
         .bug(
             "answers-twice",
@@ -211,7 +217,8 @@ fn of_requests(suite: &mut Suite) {
                 new.answered = old.answered;
             }
         })
-        .breaks(RETURNS_ONCE, two_clients());
+        .breaks(RETURNS_ONCE, two_clients())
+        .long();
 }
 
 fn of_liveness(suite: &mut Suite) {
@@ -220,14 +227,16 @@ fn of_liveness(suite: &mut Suite) {
         .bug("no-view-change", "backups wait for their primary forever")
         .changes("on_timer")
         .on_timer(|_, timer| Handling::ignore_if(*timer == Timer::Timeout))
-        .breaks(LIVENESS, two_clients());
+        .breaks(LIVENESS, two_clients())
+        .long();
     table
         .bug("no-state-transfer", "nobody answers GetState")
         .changes("on_get_state")
         .on_message(|_, _, message| {
             Handling::ignore_if(matches!(message, Message::GetState { .. }))
         })
-        .breaks(LIVENESS, two_clients());
+        .breaks(LIVENESS, two_clients())
+        .long();
 
     let mut table = suite.table(|bounds| with_lasting_partitions(model(bounds)));
     table
@@ -278,7 +287,8 @@ fn of_stops_and_limits(suite: &mut Suite) {
         .changes("on_start")
         .before_boot(|disk| disk.saved = None)
         .breaks(RETURNS, all_stopping())
-        .with(|model| after_all_stopped(model).returns_within(PATIENCE));
+        .with(|model| after_all_stopped(model).returns_within(PATIENCE))
+        .long();
     table
         .bug(
             "overfills-log",
@@ -290,7 +300,8 @@ fn of_stops_and_limits(suite: &mut Suite) {
                 node.state.volatile.space = None;
             }
         })
-        .breaks(FITS, full_log());
+        .breaks(FITS, full_log())
+        .long();
     table
         .bug(
             "refuses-too-early",
@@ -307,7 +318,8 @@ fn of_stops_and_limits(suite: &mut Suite) {
                 node.out.emit(Numbered(id, Answer::Refused));
             }
         })
-        .breaks(REFUSALS, full_log());
+        .breaks(REFUSALS, full_log())
+        .long();
     table
         .bug(
             "majority-forgets",

@@ -116,8 +116,9 @@ fn models(suite: &mut Suite) {
             at_primary(3, 1).limit(views(1)).set(by_majority),
         )
         .with(|model| giving_up_a_view(keeping_an_operation(model)))
-        .by_subsumption();
-    table.holds("normal", two_clients()).for_playground();
+        .by_subsumption()
+        .long();
+    table.holds("normal", two_clients()).for_playground().long();
     table.holds("view-change", at_primary(3, 1).limit(views(1)));
     table
         .holds("two-view-changes", at_primary(3, 1).limit(views(2)))
@@ -129,7 +130,8 @@ fn models(suite: &mut Suite) {
     table
         .holds("client-restart", at_backup().crashes(1))
         .about("calls at the backup n1")
-        .with(replying_after_a_restart);
+        .with(replying_after_a_restart)
+        .long();
     table
         .holds(
             "four-replicas",
@@ -138,14 +140,17 @@ fn models(suite: &mut Suite) {
         .with(without_forwarding);
     table
         .holds("two-crashes", one_change(3).crashes(2))
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     let stopping = || one_change(3).limit(clean_stops);
     table
         .holds("clean-stops", stopping().crashes_of(N2, 2))
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     table
         .holds("primary-stops", stopping().crashes_of(N0, 1))
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     table
         .holds("all-stopped", all_stopping())
         .about("begins when a call is committed and all replicas have stopped")
@@ -176,15 +181,18 @@ fn larger_models(suite: &mut Suite) {
             "primary-crash",
             quiet_views(two_clients(), 1).crashes_of(N0, 1),
         )
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     table
         .holds("conflicting-logs", quiet_views(two_clients(), 2))
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     table
         .holds("partitions", one_change(3).set(by_majority))
         .about("then any partition lasts")
         .with(with_lasting_partitions)
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     let five = || at_primary(5, 1).limit(no_heartbeats);
     table
         .holds("partitions-five-replicas", five().set(by_majority))
@@ -195,7 +203,8 @@ fn larger_models(suite: &mut Suite) {
             "crash-by-majority",
             one_change(3).crashes(1).set(by_majority),
         )
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     table
         .holds("overlapping-recoveries", five().crashes_of(3..5, 2))
         .about("begins when one replica has restarted and recovered while another recovers")

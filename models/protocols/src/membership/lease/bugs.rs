@@ -63,7 +63,8 @@ fn of_granting(suite: &mut Suite) {
         )
         .changes("boot")
         .before_boot(|disk| disk.authority.grant = None)
-        .breaks(ONE_HOLDER, two_askers().crashes(1));
+        .breaks(ONE_HOLDER, two_askers().crashes(1))
+        .long();
     let asks_twice = nodes(3).crashes(1).client([Acquire, Acquire]);
     table
         .bug(
@@ -72,7 +73,8 @@ fn of_granting(suite: &mut Suite) {
         )
         .changes("boot")
         .after_boot(|node| node.durable.incarnation = node.durable.incarnation.min(1))
-        .breaks(ONE_HOLDER, asks_twice.client([Acquire]));
+        .breaks(ONE_HOLDER, asks_twice.client([Acquire]))
+        .long();
     table
         .bug(
             "token-forgotten",
@@ -80,7 +82,8 @@ fn of_granting(suite: &mut Suite) {
         )
         .changes("boot")
         .before_boot(|disk| disk.authority.epoch = Epoch(0))
-        .breaks(REFINES, two_askers().crashes(1));
+        .breaks(REFINES, two_askers().crashes(1))
+        .long();
 }
 
 fn of_writing(suite: &mut Suite) {
@@ -101,7 +104,8 @@ fn of_writing(suite: &mut Suite) {
             "late-write-accepted",
             "the resource accepts any token, so a late write undoes one under a later lease",
         )
-        .breaks(TOKENS_RISE, two_writers());
+        .breaks(TOKENS_RISE, two_writers())
+        .long();
     table
         .bug(
             "fence-forgotten",
@@ -109,7 +113,8 @@ fn of_writing(suite: &mut Suite) {
         )
         .changes("boot")
         .before_boot(|disk| disk.resource.epoch = Epoch(0))
-        .breaks(REFINES, two_writers().crashes(1));
+        .breaks(REFINES, two_writers().crashes(1))
+        .long();
     table
         .bug(
             "accepts-stale-acknowledgement",
@@ -123,7 +128,8 @@ fn of_writing(suite: &mut Suite) {
                 *number = holding.writes;
             }
         })
-        .breaks(STORED, two_writes());
+        .breaks(STORED, two_writes())
+        .long();
     table
         .bug("fence-too-strict", "the resource accepts each token once")
         .changes("resource::on_write")
@@ -137,7 +143,8 @@ fn of_writing(suite: &mut Suite) {
             }
             Handling::Pass
         })
-        .breaks(REFINES, two_writes());
+        .breaks(REFINES, two_writes())
+        .long();
 }
 
 fn of_liveness(suite: &mut Suite) {
@@ -149,7 +156,8 @@ fn of_liveness(suite: &mut Suite) {
         )
         .changes("authority::on_expire")
         .on_timer(|_, timer| Handling::ignore_if(*timer == Timer::Expire))
-        .breaks(PASSES_ON, before_successor());
+        .breaks(PASSES_ON, before_successor())
+        .long();
     let mut table = suite.table(model);
     table
         .bug(
@@ -168,12 +176,14 @@ fn of_liveness(suite: &mut Suite) {
             Handling::Pass
         })
         .breaks(SERVES_WHILE_PARTITION, renewing_writer())
-        .with(with_permanent_partitions);
+        .with(with_permanent_partitions)
+        .long();
     table
         .bug("no-retries", "a request is sent once, and awaited forever")
         .changes("on_timer")
         .on_timer(|_, timer| Handling::ignore_if(matches!(timer, Timer::Retry | Timer::Stop(_))))
-        .breaks(CALLS_RETURN, nodes(3).client([Acquire]));
+        .breaks(CALLS_RETURN, nodes(3).client([Acquire]))
+        .long();
 }
 
 /// The correct code fails too, if an assumption is false.
@@ -191,19 +201,22 @@ fn of_assumptions(suite: &mut Suite) {
         .breaks(
             ONE_HOLDER,
             two_askers().limit(|limits| limits.drift = DRIFT + 1),
-        );
+        )
+        .long();
     table
         .bug(
             "lying-disk",
             "the authority's disk loses what it acknowledged",
         )
         .breaks(ONE_HOLDER, two_askers().crashes_of(AUTHORITY, 1))
-        .with(lying);
+        .with(lying)
+        .long();
     table
         .bug(
             "lying-resource",
             "the resource's disk loses what it acknowledged",
         )
         .breaks(NO_INTERLEAVING, two_writers().crashes_of(RESOURCE, 1))
-        .with(lying);
+        .with(lying)
+        .long();
 }

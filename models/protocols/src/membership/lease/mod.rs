@@ -140,7 +140,8 @@ fn models(suite: &mut Suite) {
         .holds("from-boot", insisting.crashes_of(NodeId(0), 1))
         .about("n1 asks once more if it is denied")
         .with(with_takeover)
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     table
         .holds("permanent-partitions", renewing_writer())
         .about("at any point one link or one node is cut off permanently")
@@ -152,7 +153,8 @@ fn models(suite: &mut Suite) {
     table
         .holds("crash", two_writers().crashes(1))
         .with(crashing)
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     table.holds(
         "renewal",
         nodes(3).client([Acquire, Renew]).client([Acquire]),
@@ -176,7 +178,8 @@ fn models(suite: &mut Suite) {
         .table(|bounds| with_idle_retries(succession(bounds)))
         .holds("succession", before_successor())
         .about("then a successor acquires")
-        .by_subsumption();
+        .by_subsumption()
+        .long();
 }
 
 /// The timers that are tied to clocks: the end of a term at the holder and at the authority. Each

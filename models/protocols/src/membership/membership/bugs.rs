@@ -40,7 +40,8 @@ pub(super) fn add(suite: &mut Suite) {
             }
             Handling::Ignore
         })
-        .breaks(ONE_WRITER, three_writes());
+        .breaks(ONE_WRITER, three_writes())
+        .long();
     table
         .bug(
             "no-fence",
@@ -54,7 +55,8 @@ pub(super) fn add(suite: &mut Suite) {
                 node.state.durable.lease.resource.epoch = Epoch(0);
             }
         })
-        .breaks(NEVER_FALL, three_writes());
+        .breaks(NEVER_FALL, three_writes())
+        .long();
     table
         .bug(
             "only-failures-forwarded",
@@ -71,7 +73,8 @@ pub(super) fn add(suite: &mut Suite) {
             }
         })
         .breaks(RUNS_AGAIN, probed(2).limit(keeping_messages))
-        .with(reviving);
+        .with(reviving)
+        .long();
 }
 
 /// Undoes what a change of the view has done to the service.

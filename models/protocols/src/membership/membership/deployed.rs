@@ -111,7 +111,8 @@ fn models(suite: &mut Suite) {
     };
     table
         .holds("deployed-takeover", writers())
-        .about("n0 holds the lease, and n1 believes it dead");
+        .about("n0 holds the lease, and n1 believes it dead")
+        .long();
     table
         .holds("deployed-takeover-crash", writers().crashes_of(3..5, 1))
         .about("n0 holds the lease, and n1 believes it dead")
@@ -137,7 +138,8 @@ fn bugs(suite: &mut Suite) {
             ))
         })
         .breaks(SERVES_WHILE_PARTITION, writing(3))
-        .with(|model| serves_despite_partitions(decided(model), vec![Partition::Link(N0, N3)]));
+        .with(|model| serves_despite_partitions(decided(model), vec![Partition::Link(N0, N3)]))
+        .long();
     table
         .bug(
             "lowest-takes-back",
@@ -151,7 +153,8 @@ fn bugs(suite: &mut Suite) {
                 .never(PROBE)
                 .never(RETRY)
                 .never(KEEP_LEASE)
-        });
+        })
+        .long();
     table
         .bug(
             "ignores-resource",
@@ -163,7 +166,8 @@ fn bugs(suite: &mut Suite) {
             links.answered_by_resource = links.answered_by_authority;
         })
         .breaks(WRITE_FREED, writing(3))
-        .with(|model| frees_writes(decided(model)));
+        .with(|model| frees_writes(decided(model)))
+        .long();
     suite
         .table(healthy)
         .bug(
@@ -179,7 +183,8 @@ fn bugs(suite: &mut Suite) {
             }
             Handling::Pass
         })
-        .breaks(STABLE, nodes(4));
+        .breaks(STABLE, nodes(4))
+        .long();
 }
 
 fn model(bounds: &ServiceBounds) -> Model {

@@ -95,7 +95,8 @@ fn models(suite: &mut Suite) {
         )
         .about("n1 may believe n0 dead")
         .with(|model| with_takeover(reviving(model)))
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     let mut table = suite.table(|bounds| model(bounds).never(RETRY).never(KEEP_LEASE));
     let writers = || probed(2).client([write(0)]).client([write(10)]);
     table

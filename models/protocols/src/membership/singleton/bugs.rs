@@ -24,7 +24,8 @@ pub(super) fn add(suite: &mut Suite) {
             "the authority's disk loses what it acknowledged",
         )
         .breaks(ONE_WRITER, three_writes().crashes_of(AUTHORITY, 1))
-        .with(|model| model.disk(DiskModel::Lying));
+        .with(|model| model.disk(DiskModel::Lying))
+        .long();
 }
 
 /// One client writes twice. A single write each would not expose two nodes that share a token,
@@ -57,7 +58,8 @@ fn of_safety(suite: &mut Suite) {
                 node.state.durable.resource.epoch = Epoch(0);
             }
         })
-        .breaks(NEVER_FALL, three_writes());
+        .breaks(NEVER_FALL, three_writes())
+        .long();
     table
         .bug(
             "writes-after-stepping-aside",
@@ -73,7 +75,8 @@ fn of_safety(suite: &mut Suite) {
             node.state.volatile.role = role;
             Handling::Ignore
         })
-        .breaks(ASIDE, three_writes());
+        .breaks(ASIDE, three_writes())
+        .long();
 }
 
 fn of_liveness(suite: &mut Suite) {
@@ -85,12 +88,14 @@ fn of_liveness(suite: &mut Suite) {
         )
         .changes("keep_lease")
         .on_timer(|_, timer| Handling::ignore_if(*timer == Timer::KeepLease))
-        .breaks(TAKES_OVER, split().client([Write(0)]).client([Write(10)]));
+        .breaks(TAKES_OVER, split().client([Write(0)]).client([Write(10)]))
+        .long();
     table
         .again("survivor-asks-once")
         .named("asks-once", "a node asks for the lease once")
         .breaks(RUNS_AGAIN, healing())
-        .with(taking_turns);
+        .with(taking_turns)
+        .long();
     suite
         .table(permanent_partitions)
         .bug(
@@ -107,7 +112,8 @@ fn of_liveness(suite: &mut Suite) {
             node.state.volatile.links.passed_over = passed_over;
             Handling::Ignore
         })
-        .breaks(SERVES_WHILE_PARTITION, seeing_each_other());
+        .breaks(SERVES_WHILE_PARTITION, seeing_each_other())
+        .long();
 }
 
 /// Makes a node the holder of the first token, unless it already holds a lease.

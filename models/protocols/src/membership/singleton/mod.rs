@@ -137,7 +137,8 @@ fn models(suite: &mut Suite) {
         .table(|bounds| model(bounds).never(RETRY))
         .holds("from-boot", pinging().crashes_of(N0, 1))
         .with(|model| with_takeover(contending_writes(model)))
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     suite
         .table(permanent_partitions)
         .about("deployed settings")

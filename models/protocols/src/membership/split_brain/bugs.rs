@@ -76,7 +76,8 @@ fn of_sides(suite: &mut Suite) {
         )
         .changes("decide")
         .on_input(|node, input| decide_by(node, input, Strategy::DownAll))
-        .breaks(STAYS_ACTIVE, nodes(3));
+        .breaks(STAYS_ACTIVE, nodes(3))
+        .long();
 }
 
 /// These bugs are wrong about which nodes are members.
@@ -98,7 +99,8 @@ fn of_members(suite: &mut Suite) {
             }
             Handling::Ignore
         })
-        .breaks(ONE_SIDE, changing(Stage::Joining));
+        .breaks(ONE_SIDE, changing(Stage::Joining))
+        .long();
     let link = shapes([Partition::Link(N0, N1)]);
     table
         .bug(
@@ -107,7 +109,8 @@ fn of_members(suite: &mut Suite) {
         )
         .changes("boot")
         .before_boot(|disk| *disk = Durable::default())
-        .breaks(ONE_SIDE, changing(Stage::Joining).crashes(1).limit(link));
+        .breaks(ONE_SIDE, changing(Stage::Joining).crashes(1).limit(link))
+        .long();
 }
 
 /// These bugs wait for too short a time, or for too long.
@@ -123,7 +126,8 @@ fn of_time(suite: &mut Suite) {
                 node.delay(timer)
             }
         })
-        .breaks(ONE_SIDE, nodes(2));
+        .breaks(ONE_SIDE, nodes(2))
+        .long();
     table
         .bug(
             "no-settling",
@@ -145,7 +149,8 @@ fn of_time(suite: &mut Suite) {
         )
         .changes("on_report")
         .on_message(|_, _, Message::Heartbeat { is_settled, .. }| *is_settled = true)
-        .breaks(ONE_SIDE, one_way());
+        .breaks(ONE_SIDE, one_way())
+        .long();
     table
         .bug(
             "short-settling",
@@ -153,7 +158,8 @@ fn of_time(suite: &mut Suite) {
         )
         .changes("delay")
         .set(|node| node.timing.settle_ms = node.timing.missing_ms)
-        .breaks(ONE_SIDE, one_way());
+        .breaks(ONE_SIDE, one_way())
+        .long();
     table
         .bug(
             "old-decision",
@@ -169,7 +175,8 @@ fn of_time(suite: &mut Suite) {
                 node.outputs.retain(|output| *output != withdrawal);
             }
         })
-        .breaks(ONE_SIDE, nodes(2));
+        .breaks(ONE_SIDE, nodes(2))
+        .long();
     let flapping = shapes([Partition::Mute(N1.into()), Partition::Isolate(N1)]);
     table
         .bug(
@@ -178,7 +185,8 @@ fn of_time(suite: &mut Suite) {
         )
         .changes("on_timer")
         .on_timer(|_, timer| Handling::ignore_if(*timer == Timer::Limit))
-        .breaks(ONE_SIDE, nodes(2).limit(partitions(3)).limit(flapping));
+        .breaks(ONE_SIDE, nodes(2).limit(partitions(3)).limit(flapping))
+        .long();
     table
         .bug(
             "short-margin",
@@ -186,7 +194,8 @@ fn of_time(suite: &mut Suite) {
         )
         .changes("delay")
         .set(|node| node.timing.margin_ms = NEEDED_MS - 1)
-        .breaks(ONE_SIDE, needed_margin());
+        .breaks(ONE_SIDE, needed_margin())
+        .long();
 }
 
 /// By these bugs a node serves although it must not, or never rejoins.
@@ -204,7 +213,8 @@ fn of_status(suite: &mut Suite) {
             node.outputs
                 .extend([Output::SetTimer(Timer::Limit), changed]);
         })
-        .breaks(ONE_SIDE, nodes(2).crashes(1));
+        .breaks(ONE_SIDE, nodes(2).crashes(1))
+        .long();
     table
         .bug(
             "serves-after-stepping-aside",
@@ -249,7 +259,8 @@ fn of_status(suite: &mut Suite) {
                     .retain(|output| !matches!(output, Output::Send { to, .. } if is_lost(to)));
             }
         })
-        .breaks(REJOIN, nodes(2));
+        .breaks(REJOIN, nodes(2))
+        .long();
 }
 
 /// These bugs are wrong about the age of a report.

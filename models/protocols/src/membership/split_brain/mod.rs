@@ -159,7 +159,8 @@ fn models(suite: &mut Suite) {
     table.holds("two", nodes(2).crashes(1));
     table
         .holds("two-crash", nodes(2).crashes(1).limit(partitions(2)))
-        .with(with_unnoticed_crash);
+        .with(with_unnoticed_crash)
+        .long();
     table
         .holds("needed-margin", needed_margin())
         .about("the least margin that they need")

@@ -48,7 +48,8 @@ fn of_incarnations(suite: &mut Suite) {
                 known.incarnation == received.incarnation
             });
         })
-        .breaks(REFINES, two());
+        .breaks(REFINES, two())
+        .long();
     table
         .bug(
             "stale-alive-revives",
@@ -69,7 +70,8 @@ fn of_incarnations(suite: &mut Suite) {
             let view = &mut node.state.volatile.view;
             view.retain(|_, member| member.status != Status::Dead);
         })
-        .breaks(NO_REVIVAL, two());
+        .breaks(NO_REVIVAL, two())
+        .long();
     table
         .bug(
             "peer-raises-incarnation",
@@ -91,7 +93,8 @@ fn of_incarnations(suite: &mut Suite) {
             }
             Handling::Pass
         })
-        .breaks(REFINES, members(3, &[1, 1]));
+        .breaks(REFINES, members(3, &[1, 1]))
+        .long();
     table
         .bug(
             "own-plus-one",
@@ -111,7 +114,8 @@ fn of_incarnations(suite: &mut Suite) {
         })
         .breaks(REFUTES, two().crashes(1))
         // Correct code, too, reuses an incarnation that the disk has lost.
-        .with(|model| lying(model).except(FRESH));
+        .with(|model| lying(model).except(FRESH))
+        .long();
     table
         .bug(
             "incarnation-forgotten",
@@ -135,12 +139,14 @@ fn of_detection(suite: &mut Suite) {
                 *timer = Timer::Indirect { health };
             }
         })
-        .breaks(ASKED, members(3, &[1]));
+        .breaks(ASKED, members(3, &[1]))
+        .long();
     table
         .bug("never-confirmed", "a suspicion never becomes a death")
         .changes("view::on_suspicion")
         .on_timer(|_, timer| Handling::ignore_if(matches!(timer, Timer::Suspicion { .. })))
-        .breaks(COMPLETENESS, two().crashes(1).limit(stops));
+        .breaks(COMPLETENESS, two().crashes(1).limit(stops))
+        .long();
     table
         .bug(
             "dead-never-contacted",
@@ -162,7 +168,8 @@ fn of_detection(suite: &mut Suite) {
                 states.remove(&node.machine.me);
             }
         })
-        .breaks(CONVERGE, two());
+        .breaks(CONVERGE, two())
+        .long();
     table
         .bug(
             "numbers-restart",
@@ -173,7 +180,8 @@ fn of_detection(suite: &mut Suite) {
             Handling::ignore_if(matches!(message, Message::Outdated { .. }))
         })
         .breaks(RELAY, losing_a_disk())
-        .with(after_lost_disk);
+        .with(after_lost_disk)
+        .long();
 }
 
 fn of_confirmations(suite: &mut Suite) {
@@ -193,7 +201,8 @@ fn of_confirmations(suite: &mut Suite) {
                 }
             }
         })
-        .breaks(INDEPENDENT, unconfirmed());
+        .breaks(INDEPENDENT, unconfirmed())
+        .long();
     table
         .bug(
             "needs-confirmations",
@@ -207,7 +216,8 @@ fn of_confirmations(suite: &mut Suite) {
                 }
             }
         })
-        .breaks(COMPLETENESS, unconfirmed().crashes(1).limit(stops));
+        .breaks(COMPLETENESS, unconfirmed().crashes(1).limit(stops))
+        .long();
 }
 
 fn of_answers_and_disks(suite: &mut Suite) {
@@ -226,11 +236,13 @@ fn of_answers_and_disks(suite: &mut Suite) {
             }
         })
         .breaks(ANSWERS, two().client(client_leaves()))
-        .with(with_calls);
+        .with(with_calls)
+        .long();
     table
         .bug("lying-disk", LOST_WRITES)
         .breaks(FRESH, two().crashes(1))
-        .with(lying);
+        .with(lying)
+        .long();
 }
 
 fn of_partial_views(suite: &mut Suite) {
@@ -243,7 +255,8 @@ fn of_partial_views(suite: &mut Suite) {
         )
         .changes("view::exchange")
         .on_timer(|_, timer| Handling::ignore_if(matches!(timer, Timer::Exchange { .. })))
-        .breaks(COMPLETENESS, stopping());
+        .breaks(COMPLETENESS, stopping())
+        .long();
     table
         .bug("view-not-repaired", "a dead neighbour is not replaced")
         .changes("probe::lines")
@@ -251,7 +264,8 @@ fn of_partial_views(suite: &mut Suite) {
             let successor = NodeId((node.machine.me.0 + 1) % 3);
             Handling::ignore_if(matches!(timer, Timer::Probe { peer, .. } if *peer != successor))
         })
-        .breaks(COMPLETENESS, stopping());
+        .breaks(COMPLETENESS, stopping())
+        .long();
     table
         .bug(
             "exchanges-with-live-only",
@@ -264,7 +278,8 @@ fn of_partial_views(suite: &mut Suite) {
                     if held.is_some_and(|member| !member.is_live()))
             });
         })
-        .breaks(CONVERGE, two().set(partial_views));
+        .breaks(CONVERGE, two().set(partial_views))
+        .long();
 }
 
 /// Lets each `Alive` in the message replace a newer state, if `is_replaced` by that known state and

@@ -161,7 +161,8 @@ fn bugs(suite: &mut Suite) {
         .changes("view::inquire")
         .on_timer(|_, timer| Handling::ignore_if(matches!(timer, Timer::Inquire { .. })))
         .breaks(RIGHT, unanswered())
-        .with(with_permanent_partitions);
+        .with(with_permanent_partitions)
+        .long();
     table
         .bug(
             "updates-never-expire",
@@ -173,7 +174,8 @@ fn bugs(suite: &mut Suite) {
             updates.extend(&node.before.volatile.updates);
         })
         .breaks(FREED, unanswered())
-        .with(with_permanent_partitions);
+        .with(with_permanent_partitions)
+        .long();
     table
         .bug(
             "slow-suspicion",
@@ -192,5 +194,6 @@ fn bugs(suite: &mut Suite) {
             Handling::Pass
         })
         .breaks(IN_TIME, members(3, &[1]))
-        .with(detects_in_time);
+        .with(detects_in_time)
+        .long();
 }

@@ -92,7 +92,8 @@ fn models(suite: &mut Suite) {
         .holds("from-boot", one_stops().limit(inquiries))
         .with(symmetric(2))
         .with(with_spread)
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     table
         .holds("three", members(3, &[1, 1]))
         .with(symmetric(2))
@@ -105,7 +106,10 @@ fn models(suite: &mut Suite) {
         .with(|model| without_deaths(with_spread(model)).never(kind!(fire Timer::Suspicion)))
         .by_subsumption()
         .deep();
-    table.holds("two-probes", members(3, &[2])).by_subsumption();
+    table
+        .holds("two-probes", members(3, &[2]))
+        .by_subsumption()
+        .long();
     table
         .holds(
             "partition",
@@ -119,7 +123,8 @@ fn models(suite: &mut Suite) {
         .by_subsumption();
     table
         .holds("crash", members(3, &[1]).crashes(1))
-        .with(with_noticed_restart);
+        .with(with_noticed_restart)
+        .long();
     table
         .holds(
             "restart",
@@ -127,9 +132,10 @@ fn models(suite: &mut Suite) {
         )
         .with(symmetric(2))
         .with(with_noticed_restart)
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     let joining = members(3, &[1, 0, 1]).limit(|limits| limits.last_joins = true);
-    table.holds("join", joining).by_subsumption();
+    table.holds("join", joining).by_subsumption().long();
     table
         .holds("confirmed", members(3, &[2, 1]).set(confirmations(1)))
         .about("n1 may confirm a suspicion that n0 has passed on")
@@ -147,7 +153,10 @@ fn models(suite: &mut Suite) {
         .holds("two-crash", members(2, &[1, 1]).crashes(1))
         .with(symmetric(2))
         .with(with_noticed_restart);
-    table.holds("two", members(2, &[3, 3])).with(symmetric(2));
+    table
+        .holds("two", members(2, &[3, 3]))
+        .with(symmetric(2))
+        .long();
     let stopping = members(3, &[1]).crashes(1).limit(stops);
     table.holds("partial-crash-stop", stopping.set(partial_views));
 }

@@ -167,7 +167,8 @@ fn of_delivery(suite: &mut Suite) {
         .breaks(
             CAUSAL_DELIVERY,
             nodes(2).client([put("x", "A"), put("x", "B")]),
-        );
+        )
+        .long();
     table
         .bug(
             "self-delivery",
@@ -184,7 +185,8 @@ fn of_delivery(suite: &mut Suite) {
             }
             Handling::Pass
         })
-        .breaks(NO_DUPLICATION, writer(2));
+        .breaks(NO_DUPLICATION, writer(2))
+        .long();
     table
         .bug(
             "truncates-at-two-acks",
@@ -195,7 +197,8 @@ fn of_delivery(suite: &mut Suite) {
             let Durable { log, known, .. } = &mut node.state.durable;
             log.retain(|dot, _| !known.values().any(|clock| clock.covers(*dot)));
         })
-        .breaks(FORGOTTEN, writer(3));
+        .breaks(FORGOTTEN, writer(3))
+        .long();
     table
         .bug(
             "resends-only-own-updates",
@@ -208,7 +211,8 @@ fn of_delivery(suite: &mut Suite) {
                     if update.version.origin != node.machine.me)
             });
         })
-        .breaks(SURVIVORS, writer(3));
+        .breaks(SURVIVORS, writer(3))
+        .long();
 }
 
 fn of_sessions(suite: &mut Suite) {
@@ -225,7 +229,8 @@ fn of_sessions(suite: &mut Suite) {
                 .retain(|output| !matches!(output, Output::SetTimer(Timer::GiveUp(_))));
         })
         .breaks(CALLS_RETURN, reader().crashes(1))
-        .with(lying_disk);
+        .with(lying_disk)
+        .long();
     table
         .bug(
             "equal-is-concurrent",
@@ -272,7 +277,8 @@ fn of_sessions(suite: &mut Suite) {
         )
         .changes("boot")
         .before_boot(|disk| disk.store = Map::new())
-        .breaks(READ_YOUR_WRITES, reader.crashes(1));
+        .breaks(READ_YOUR_WRITES, reader.crashes(1))
+        .long();
 }
 
 /// The correct code fails too, if an assumption is false.
@@ -318,7 +324,8 @@ fn of_assumptions(suite: &mut Suite) {
             "a disk forgets an update that was sent, and its name is used again",
         )
         .breaks(NO_CREATION, twice.crashes(1))
-        .with(lying_disk);
+        .with(lying_disk)
+        .long();
 }
 
 /// The update in a message, unless the node has delivered it.

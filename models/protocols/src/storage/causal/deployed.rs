@@ -84,7 +84,8 @@ fn models(suite: &mut Suite) {
         .with(|model| with_lasting_partitions(model.fires_all_timers().contacts(N0.into())))
         // These need a second client request.
         .with(|model| model.except(HELD_BACK).except(WAITS))
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     let reader = nodes(2).crashes(1).client([put("x", "A"), get("x")]);
     table
         .holds("deployed-conflicts", reader.client([put("x", "B")]))
@@ -103,7 +104,8 @@ fn bugs(suite: &mut Suite) {
     table
         .seed(sent_only_by_timers())
         .changes("answer")
-        .breaks(PROMPT, writer(2));
+        .breaks(PROMPT, writer(2))
+        .long();
     table
         .bug(
             "direct-acknowledgements-only",
@@ -112,7 +114,8 @@ fn bugs(suite: &mut Suite) {
         .changes("stability::on_inquire")
         .on_message(|_, _, message| Handling::ignore_if(matches!(message, Message::Inquire { .. })))
         .breaks(FREED, writer(3))
-        .with(with_lasting_partitions);
+        .with(with_lasting_partitions)
+        .long();
     table
         .again("resends-only-own-updates")
         .named(
@@ -120,5 +123,6 @@ fn bugs(suite: &mut Suite) {
             "no node carries the updates of another around a cut link",
         )
         .breaks(SERVES_WHILE_PARTITION, writer(3))
-        .with(with_lasting_partitions);
+        .with(with_lasting_partitions)
+        .long();
 }

@@ -115,7 +115,8 @@ fn broadcast_models(suite: &mut Suite) {
         .deep();
     table
         .holds("crash", writers().crashes(1))
-        .with(|model| with_crashed_origin(symmetric(with_answers(model))));
+        .with(|model| with_crashed_origin(symmetric(with_answers(model))))
+        .long();
     let thrice = nodes(2).client([put("x", "A"), put("x", "B"), put("x", "C")]);
     table
         .holds(
@@ -135,7 +136,8 @@ fn session_models(suite: &mut Suite) {
     table
         .holds("put-and-get", reader.client([put("x", "B")]))
         .with(with_premise(READ_YOUR_WRITES))
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     table
         .holds("get-and-get", writer().client([get("x"), get("x")]))
         .with(with_premise(MONOTONIC_READS))

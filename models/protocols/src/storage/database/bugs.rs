@@ -148,7 +148,8 @@ fn of_quorums(suite: &mut Suite) {
                 .client([Write("A")])
                 .client([Read, Read]),
         )
-        .with(obsolete::dropped);
+        .with(obsolete::dropped)
+        .long();
     table
         .bug(
             "unconditional-store",
@@ -168,7 +169,8 @@ fn of_quorums(suite: &mut Suite) {
             node.out.send(from, Message::Written { operation });
             Handling::Ignore
         })
-        .breaks(REGULAR, overwriting());
+        .breaks(REGULAR, overwriting())
+        .long();
     table
         .bug(
             "incarnation-forgotten",
@@ -176,7 +178,8 @@ fn of_quorums(suite: &mut Suite) {
         )
         .changes("boot")
         .after_boot(|node| node.durable.incarnation = 1)
-        .breaks(REGULAR, overwriting().crashes(1));
+        .breaks(REGULAR, overwriting().crashes(1))
+        .long();
 }
 
 fn of_liveness(suite: &mut Suite) {
@@ -209,7 +212,8 @@ fn of_liveness(suite: &mut Suite) {
             }
             Handling::Ignore
         })
-        .breaks(SERVED, at_replicas());
+        .breaks(SERVED, at_replicas())
+        .long();
     table
         .again("ignores-empty-replies")
         .named(
@@ -231,12 +235,14 @@ fn of_liveness(suite: &mut Suite) {
         })
         .breaks(SERVES_WHILE_PARTITION, at_replicas())
         .with(obsolete::dropped)
-        .with(|model| under_partitions(model).only(&[SERVES_WHILE_PARTITION.name, REFINES.name]));
+        .with(|model| under_partitions(model).only(&[SERVES_WHILE_PARTITION.name, REFINES.name]))
+        .long();
     table
         .bug("no-retries", "lost messages are not sent again")
         .changes("operation::retry")
         .on_timer(|_, timer| Handling::ignore_if(matches!(timer, Timer::Retry(_))))
-        .breaks(CALLS_RETURN, three_replicas_and(1).client([Write("A")]));
+        .breaks(CALLS_RETURN, three_replicas_and(1).client([Write("A")]))
+        .long();
 }
 
 /// The correct code fails too, if a setting is wrong or an assumption is false.
@@ -253,14 +259,16 @@ fn of_assumptions(suite: &mut Suite) {
         .changes("read_repair::is_repaired")
         .set(without_read_repair)
         .breaks(MONOTONIC, writer(2).client([Read, Read]))
-        .with(obsolete::dropped);
+        .with(obsolete::dropped)
+        .long();
     let read_one = three_replicas_and(1).limit(levels(Level::One, Level::Quorum));
     table
         .bug(
             "quorum-and-one",
             "writes at QUORUM and reads at ONE need not intersect",
         )
-        .breaks(REGULAR, read_one.client([Write("A"), Read]));
+        .breaks(REGULAR, read_one.client([Write("A"), Read]))
+        .long();
     table
         .bug(
             "sloppy",
@@ -268,19 +276,22 @@ fn of_assumptions(suite: &mut Suite) {
         )
         .changes("write::is_stored")
         .set(sloppy)
-        .breaks(VISIBLE, hinted(1));
+        .breaks(VISIBLE, hinted(1))
+        .long();
     table
         .again("sloppy")
         .named(
             "sloppy-and-read",
             "a read at QUORUM misses a write with a sloppy quorum",
         )
-        .breaks(REGULAR, hinted(2).client([Read]));
+        .breaks(REGULAR, hinted(2).client([Read]))
+        .long();
     let lost = "a disk loses what it acknowledged";
     table
         .bug("lying-disk", lost)
         .breaks(VISIBLE, writer(1).crashes(1))
-        .with(|model| model.disk(DiskModel::Lying).outside_specification(lost));
+        .with(|model| model.disk(DiskModel::Lying).outside_specification(lost))
+        .long();
     table
         .bug(
             "slow-clock",

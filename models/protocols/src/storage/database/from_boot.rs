@@ -18,7 +18,8 @@ pub(super) fn add(suite: &mut Suite) {
         .table(model)
         .holds("from-boot", clients.set(defaults).crashes(1))
         .about("read repair, hints and anti-entropy together")
-        .by_subsumption();
+        .by_subsumption()
+        .long();
 }
 
 /// The default settings, except that a client request is retried without limit.

@@ -89,7 +89,8 @@ fn of_cells(suite: &mut Suite) {
     table
         .holds("tombstones", reader(2).set(with_anti_entropy))
         .with(reduced)
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     table
         .holds("tombstones-of-three-read", reader(3).limit(one_collection))
         .with(reduced)

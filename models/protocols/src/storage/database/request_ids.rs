@@ -378,7 +378,8 @@ fn of_retries(suite: &mut Suite) {
     table
         .holds("late-retry", one_ballot(3, 1).client(LATE_RETRY))
         .with(|model| model.sometimes(observed(FORGOTTEN), |seen| seen.ghost.calls.forgotten))
-        .with(sees_retry);
+        .with(sees_retry)
+        .long();
     let full = remembering(2, 1).limit(full_counter).crashes(1);
     table
         .holds("counter-full", full.client([Increment, Increment]))
@@ -392,25 +393,29 @@ fn of_retries(suite: &mut Suite) {
                 .client([BareIncrement])
                 .client([BareIncrement]),
         )
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     let set_back = [BareIncrement, SetClockBack, BareIncrement, Get];
     table
         .holds("clock-set-back", two_ballots().client(set_back))
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     let orphaned = "a coordinator crashes with its proposal accepted, and not committed";
     table
         .holds(
             "retry-crash",
             one_ballot(3, 2).crashes(1).client([Increment, Retry]),
         )
-        .with(move |model| sees_retry(model).sometimes(orphaned, has_orphaned_proposal));
+        .with(move |model| sees_retry(model).sometimes(orphaned, has_orphaned_proposal))
+        .long();
     table
         .holds(
             "retry-preempted",
             two_ballots().client([Increment]).client([Increment]),
         )
         .about("a preempted command learns whether it took effect")
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     table
         .holds(
             "id-conflict",
@@ -427,7 +432,8 @@ fn of_retries(suite: &mut Suite) {
                 state.ghost.calls.forgotten && has_collected(state)
             })
         })
-        .by_subsumption();
+        .by_subsumption()
+        .long();
 
     let obsolete = SoundnessCheck::obsolete;
     let retrying = one_ballot(2, 2).client([Increment, Retry]);

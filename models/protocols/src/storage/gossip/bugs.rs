@@ -98,7 +98,8 @@ fn of_versions(suite: &mut Suite) {
             }
         })
         .after_step(rebuild_index)
-        .breaks(NO_RESURRECTION, deleter());
+        .breaks(NO_RESURRECTION, deleter())
+        .long();
     table
         .bug("nothing-persisted", "nothing is persisted")
         .changes("boot")
@@ -110,7 +111,8 @@ fn of_versions(suite: &mut Suite) {
             "delete-not-persisted",
             "a node forgets a delete in a crash, so the deleted value can return",
         )
-        .breaks(STAYS_RECEIVED, nodes(2).crashes(1).client([delete()]));
+        .breaks(STAYS_RECEIVED, nodes(2).crashes(1).client([delete()]))
+        .long();
 }
 
 fn of_spreading(suite: &mut Suite) {
@@ -129,7 +131,8 @@ fn of_spreading(suite: &mut Suite) {
                 *batch = Batch::Only;
             }
         })
-        .breaks(NOTHING_LOST, two_keys.set(siblings).set(small_batches));
+        .breaks(NOTHING_LOST, two_keys.set(siblings).set(small_batches))
+        .long();
     table
         .bug(
             "answers-with-a-majority",
@@ -143,7 +146,8 @@ fn of_spreading(suite: &mut Suite) {
                     .retain(|output| !matches!(output, Output::Event(_)));
             }
         })
-        .breaks(AT_ONCE, writer(3));
+        .breaks(AT_ONCE, writer(3))
+        .long();
     table
         .bug(
             "skips-gaps",
@@ -156,7 +160,8 @@ fn of_spreading(suite: &mut Suite) {
             }
         })
         .breaks(NOTHING_LOST, in_a_tree())
-        .with(contacts(1));
+        .with(contacts(1))
+        .long();
     table
         .bug(
             "forwards-last-batch",
@@ -169,7 +174,8 @@ fn of_spreading(suite: &mut Suite) {
             }
         })
         .breaks(NOTHING_LOST, in_a_tree().set(small_batches))
-        .with(contacts(1));
+        .with(contacts(1))
+        .long();
     table
         .bug(
             "no-lazy-repair",
@@ -179,14 +185,16 @@ fn of_spreading(suite: &mut Suite) {
         .on_timer(|_, timer| Handling::ignore_if(matches!(timer, Timer::Repair(_))))
         .breaks(REPAIRS, writer(4).set(tree))
         .with(contacts(1))
-        .with(repairs);
+        .with(repairs)
+        .long();
     table
         .bug("no-bypass", "a dead node keeps its place in the tree")
         .changes("tree::bypass")
         .on_timer(|_, timer| Handling::ignore_if(matches!(timer, Timer::Bypass(..))))
         .breaks(REPAIRS, writer(4).set(tree))
         .with(contacts(1))
-        .with(repairs);
+        .with(repairs)
+        .long();
     table
         .bug(
             "forgets-losers",
@@ -195,7 +203,8 @@ fn of_spreading(suite: &mut Suite) {
         .changes("store::take")
         .after_step(|node| edit(&mut node.state.durable, |one| one.past = Vector::new()))
         .after_step(rebuild_index)
-        .breaks(NOTHING_LOST, writer(3).client([put("B")]));
+        .breaks(NOTHING_LOST, writer(3).client([put("B")]))
+        .long();
 }
 
 fn of_convergence(suite: &mut Suite) {
@@ -221,7 +230,8 @@ fn of_convergence(suite: &mut Suite) {
             Handling::Ignore
         })
         .breaks(CONVERGENCE, upwards.set(small_batches))
-        .with(contacts(1));
+        .with(contacts(1))
+        .long();
     table
         .bug(
             "trusts-reports",
@@ -233,7 +243,8 @@ fn of_convergence(suite: &mut Suite) {
                 *seen = Vector::new();
             }
         })
-        .breaks(CONVERGENCE, writer(2).client([delete()]));
+        .breaks(CONVERGENCE, writer(2).client([delete()]))
+        .long();
     table
         .bug(
             "sweeps-own-only",
@@ -245,7 +256,8 @@ fn of_convergence(suite: &mut Suite) {
                 *wanted = 0;
             }
         })
-        .breaks(CONVERGENCE, nodes(2).crashes(1).client([delete()]));
+        .breaks(CONVERGENCE, nodes(2).crashes(1).client([delete()]))
+        .long();
     table
         .bug(
             "strays-hidden",
@@ -258,7 +270,8 @@ fn of_convergence(suite: &mut Suite) {
             }
         })
         .breaks(CONVERGENCE, writer(3).client([put("B")]))
-        .with(contacts(2));
+        .with(contacts(2))
+        .long();
     table
         .bug(
             "no-visits",
@@ -267,7 +280,8 @@ fn of_convergence(suite: &mut Suite) {
         .changes("view::visit")
         .on_timer(|_, timer| Handling::ignore_if(matches!(timer, Timer::Visit(_))))
         .breaks(CONVERGENCE, writer(6).set(partial_views))
-        .with(partial);
+        .with(partial)
+        .long();
     table
         .bug(
             "bypasses-all",
@@ -280,7 +294,8 @@ fn of_convergence(suite: &mut Suite) {
             }
         })
         .breaks(BOUNDED_VIEWS, writer(6).set(partial_views))
-        .with(partial);
+        .with(partial)
+        .long();
 }
 
 /// The correct code fails too, if a setting is wrong, if an assumption is false, or if the property
@@ -298,7 +313,8 @@ pub(super) fn add_assumptions(suite: &mut Suite) {
         .breaks(
             CONVERGENCE,
             nodes(4).client([put("A")]).set(tree_and_exchanges),
-        );
+        )
+        .long();
     table
         .bug(
             "moving-client",
@@ -311,7 +327,8 @@ pub(super) fn add_assumptions(suite: &mut Suite) {
         .breaks(NOT_BACK, reader().crashes(1))
         .with(|model| model.disk(DiskModel::Lying).outside_specification(lost))
         // This property would end the run at the restart, before the client sees the harm.
-        .with(|model| model.except(STAYS_RECEIVED));
+        .with(|model| model.except(STAYS_RECEIVED))
+        .long();
 }
 
 /// Makes the index fit a disk that a bug has changed.

@@ -131,7 +131,8 @@ pub(super) fn add_from_boot(suite: &mut Suite) {
         .holds("from-boot", two().client_at(N0, [put("A"), delete()]))
         .about("every timer fires")
         .with(|model| with_missed_push(without_siblings(model.fires_all_timers())))
-        .by_subsumption();
+        .by_subsumption()
+        .long();
 }
 
 pub(super) fn add(suite: &mut Suite) {
@@ -158,17 +159,20 @@ fn with_sweeps(suite: &mut Suite) {
     let deleter = |bounds: GossipBounds| bounds.client_at(N0, [put("A"), delete()]);
     table
         .holds("deployed-two", deleter(two()).client_at(N1, [put("B")]))
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     let reader = two().crashes(1).client_at(N0, [delete(), get()]);
     table
         .holds("deployed-crash", reader.client_at(N1, [put("B")]))
         .about("exchanges wait for the fair suffix")
         .with(|model| with_crashed_origin(without_siblings(late_exchanges(model))))
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     let writer = three().client_at(N0, [put("A")]);
     table
         .holds("deployed-three", writer.client_at(N1, [put("B")]))
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     table
         .holds("deployed-sweep", three().client_at(N0, [delete()]))
         .about("exchanges wait for the fair suffix; then any partition lasts")
@@ -229,7 +233,8 @@ fn with_polls(suite: &mut Suite) {
                     ],
                 )
         })
-        .by_subsumption();
+        .by_subsumption()
+        .long();
 }
 
 fn at_the_limits(suite: &mut Suite) {
@@ -299,7 +304,8 @@ fn bugs(suite: &mut Suite) {
             "a time is stable before a write of that time has arrived",
         )
         .breaks(REFINES, race)
-        .with(late_exchanges);
+        .with(late_exchanges)
+        .long();
     table
         .bug(
             "sweeps-by-tree-alone",
@@ -308,7 +314,8 @@ fn bugs(suite: &mut Suite) {
         .changes("tombstone_poll::begin_polling")
         .on_timer(|_, timer| Handling::ignore_if(*timer == Timer::Overdue))
         .breaks(FREED, three().client_at(N0, [delete()]))
-        .with(|model| under_partitions(only_writes(model)));
+        .with(|model| under_partitions(only_writes(model)))
+        .long();
     table
         .bug(
             "serves-own-writes-only",
@@ -321,7 +328,8 @@ fn bugs(suite: &mut Suite) {
             )
         })
         .breaks(SERVES_WHILE_PARTITION, three().client_at(N0, [put("A")]))
-        .with(|model| under_partitions(only_writes(model)).except(CONVERGENCE));
+        .with(|model| under_partitions(only_writes(model)).except(CONVERGENCE))
+        .long();
     table
         .bug(
             "trusts-tallies",
@@ -333,5 +341,6 @@ fn bugs(suite: &mut Suite) {
                 *written = Vector::new();
             }
         })
-        .breaks(REFINES, polling(two(), N1));
+        .breaks(REFINES, polling(two(), N1))
+        .long();
 }

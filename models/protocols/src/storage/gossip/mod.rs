@@ -194,7 +194,8 @@ fn exchange_models(suite: &mut Suite) {
         .holds("three-writers", writer(3).client([put("B")]))
         .about("calls at n0 or n1")
         .with(contacts(2))
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     let star = writer(3)
         .client([delete()])
         .set(exchange(Exchange::PushPull));
@@ -215,7 +216,8 @@ fn exchange_models(suite: &mut Suite) {
     let pulling = deleter().set(exchange(Exchange::Pull));
     table
         .holds("pull", pulling.client([put("B")]))
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     table
         .holds("eager", deleter().set(tree_and_exchanges))
         .by_subsumption();
@@ -226,7 +228,8 @@ fn exchange_models(suite: &mut Suite) {
     table
         .holds("three-batches", upwards.set(small_batches))
         .about("calls at n0")
-        .with(contacts(1));
+        .with(contacts(1))
+        .long();
 }
 
 fn tree_models(suite: &mut Suite) {
@@ -236,7 +239,8 @@ fn tree_models(suite: &mut Suite) {
         .holds("tree", two_keys().crashes(1).set(tree))
         .about("calls at n0")
         .with(contacts(1))
-        .with(repairs);
+        .with(repairs)
+        .long();
     table
         .holds(
             "tree-batches",

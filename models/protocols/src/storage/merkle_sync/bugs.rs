@@ -30,7 +30,8 @@ fn of_comparisons(suite: &mut Suite) {
             )
         })
         .breaks(UNDER_PARTITIONS, ring())
-        .with(with_lasting_partitions);
+        .with(with_lasting_partitions)
+        .long();
     table
         .bug(
             "skips-other-shapes",
@@ -58,7 +59,8 @@ fn of_comparisons(suite: &mut Suite) {
         .bug("no-writer", "digests leave out the writer of an entry")
         .changes("encoded")
         .set(|replica| replica.hasher = SymbolicHash(Encoding::NoWriter))
-        .breaks(ONE_MAP, writers(put("a", "x"), put("a", "x")));
+        .breaks(ONE_MAP, writers(put("a", "x"), put("a", "x")))
+        .long();
     table
         .bug(
             "no-tie-break",
@@ -96,7 +98,8 @@ fn of_storage(suite: &mut Suite) {
             "late-copy-wins",
             "a late copy of an older entry replaces an acknowledged write",
         )
-        .breaks(STAYS, twice());
+        .breaks(STAYS, twice())
+        .long();
     table
         .bug(
             "no-tombstones",
@@ -127,10 +130,12 @@ fn of_storage(suite: &mut Suite) {
         )
         .changes("boot")
         .before_boot(|disk| disk.time = 0)
-        .breaks(REFINES, twice().crashes(1));
+        .breaks(REFINES, twice().crashes(1))
+        .long();
     let lost = "a disk loses acknowledged writes";
     table
         .bug("lying-disk", "a disk forgets a write that it acknowledged")
         .breaks(STAYS, nodes(2).crashes(1).client([put("a", "x")]))
-        .with(|model| model.disk(DiskModel::Lying).outside_specification(lost));
+        .with(|model| model.disk(DiskModel::Lying).outside_specification(lost))
+        .long();
 }

@@ -72,9 +72,10 @@ fn models(suite: &mut Suite) {
     table
         .holds("more-shapes", three_keys())
         .about("the trees differ in shape")
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     let wide = three_keys().set(|replica| replica.shape.bucket_max = 2);
-    table.holds("wide", wide).by_subsumption();
+    table.holds("wide", wide).by_subsumption().long();
     table
         .holds("shapes-crash", two_keys().crashes(1))
         .with(crashing_with_an_entry);
@@ -88,7 +89,8 @@ fn models(suite: &mut Suite) {
         .about("in a line")
         .with(diverging)
         .by_subsumption()
-        .for_playground();
+        .for_playground()
+        .long();
     table
         .holds("three-crash", writers().crashes(1))
         .about("in a line")

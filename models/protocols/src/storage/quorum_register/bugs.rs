@@ -73,7 +73,8 @@ fn of_safety(suite: &mut Suite) {
             }
         })
         .breaks(ONE_VALUE, nodes(3).client([put("A")]).client([put("B")]))
-        .with(obsolete::dropped);
+        .with(obsolete::dropped)
+        .long();
     table
         .bug(
             "answered-twice",
@@ -88,7 +89,8 @@ fn of_safety(suite: &mut Suite) {
                 node.out.emit(Event::Got { call_id: 0, value });
             }
         })
-        .breaks(RETURN_ONCE, nodes(2).client([get()]));
+        .breaks(RETURN_ONCE, nodes(2).client([get()]))
+        .long();
     let restarting = nodes(3).crashes(1).client([put("A"), get()]);
     table
         .bug(
@@ -97,7 +99,8 @@ fn of_safety(suite: &mut Suite) {
         )
         .changes("boot")
         .after_boot(|node| node.durable.incarnation = 1)
-        .breaks(LINEARIZABLE, restarting.client([get()]));
+        .breaks(LINEARIZABLE, restarting.client([get()]))
+        .long();
     table
         .bug(
             "majority-of-the-reachable",
@@ -151,7 +154,8 @@ fn of_liveness(suite: &mut Suite) {
         .bug("no-retries", "lost messages are not sent again")
         .changes("on_timer")
         .on_timer(|_, _| Handling::Ignore)
-        .breaks(CALLS_RETURN, nodes(3).client([put("A")]));
+        .breaks(CALLS_RETURN, nodes(3).client([put("A")]))
+        .long();
 }
 
 /// The correct code fails too, if a setting is wrong or an assumption is false.
@@ -179,7 +183,8 @@ fn of_assumptions(suite: &mut Suite) {
     table
         .bug("lying-disk", lost)
         .breaks(LINEARIZABLE, writer().client([get()]).crashes(1))
-        .with(|model| model.disk(DiskModel::Lying).outside_specification(lost));
+        .with(|model| model.disk(DiskModel::Lying).outside_specification(lost))
+        .long();
 }
 
 /// Ends the current phase of an operation, as if the members had answered.

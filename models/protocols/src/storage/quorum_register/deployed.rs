@@ -94,7 +94,8 @@ pub(super) fn add(suite: &mut Suite) {
     table
         .seed(sent_only_by_timers())
         .changes("on_call")
-        .breaks(PROMPT, writer(2));
+        .breaks(PROMPT, writer(2))
+        .long();
     table
         .bug(
             "asks-one-quorum",
@@ -111,7 +112,8 @@ pub(super) fn add(suite: &mut Suite) {
             });
         })
         .breaks(SERVES_WHILE_PARTITION, writer(3))
-        .with(|model| with_lasting_faults(model).only(&[SERVES_WHILE_PARTITION.name]));
+        .with(|model| with_lasting_faults(model).only(&[SERVES_WHILE_PARTITION.name]))
+        .long();
     table
         .bug(
             "answered-operation-kept",
@@ -123,5 +125,6 @@ pub(super) fn add(suite: &mut Suite) {
             pending.merge_left(&node.before.volatile.pending);
         })
         .breaks(FREED, writer(3))
-        .with(|model| with_lasting_faults(model).only(&[FREED.name]));
+        .with(|model| with_lasting_faults(model).only(&[FREED.name]))
+        .long();
 }

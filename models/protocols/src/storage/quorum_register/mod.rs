@@ -107,13 +107,15 @@ fn models(suite: &mut Suite) {
             model.sometimes("a call waits while a majority has crashed", |state| {
                 crashed(state).count() == 2 && !nobody_waits(state.clients)
             })
-        });
+        })
+        .long();
     table.holds("two-gets", two_gets(3)).for_playground();
     let writers = nodes(3).client([put("A")]).client([put("B")]);
     // A reduction for large models: skip a state if another one subsumes it.
     table
         .holds("two-writers", writers.client([get()]))
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     table.holds("two-replicas", both(2));
     table
         .holds("partition", one_get(3).partitions(Partition::all(3), 1))
@@ -121,11 +123,13 @@ fn models(suite: &mut Suite) {
         .with(waiting_in_a_minority);
     table
         .holds("clients-apart", two_gets(5).set(replicas(3)))
-        .with(symmetric);
+        .with(symmetric)
+        .long();
     table
         .holds("five", two_gets(7).set(replicas(5)))
         .with(symmetric)
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     table.holds("read-one", two_gets(3).set(quorums(1, 3)));
     table
         .holds("write-one", two_gets(3).set(quorums(3, 1)))
@@ -136,12 +140,14 @@ fn models(suite: &mut Suite) {
         .with(only_regular);
     table
         .holds("two-writers-two-readers", both(3))
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     let writers = nodes(3).client([put("A")]).client([put("B"), get()]);
     table
         .holds("two-writers-crash", writers.crashes(1))
         .with(crashing_in_a_put)
-        .by_subsumption();
+        .by_subsumption()
+        .long();
 }
 
 fn only_regular(model: Model) -> Model {

@@ -44,7 +44,8 @@ fn of_rules(suite: &mut Suite) {
                 matches!(late, database::Message::Write { .. })
             })
         })
-        .breaks(REGULAR, one_read());
+        .breaks(REGULAR, one_read())
+        .long();
     table
         .bug(
             "unfenced-reads",
@@ -56,7 +57,8 @@ fn of_rules(suite: &mut Suite) {
                 matches!(late, database::Message::Read { .. })
             })
         })
-        .breaks(REGULAR, one_read());
+        .breaks(REGULAR, one_read())
+        .long();
     table
         .bug(
             "pending-not-counted",
@@ -68,7 +70,8 @@ fn of_rules(suite: &mut Suite) {
                 answer_of_pending(node, |task| matches!(task, Task::Write(_)))
             });
         })
-        .breaks(REGULAR, one_read());
+        .breaks(REGULAR, one_read())
+        .long();
     table
         .bug(
             "streamed-from-one",
@@ -76,7 +79,8 @@ fn of_rules(suite: &mut Suite) {
         )
         .changes("streaming::take")
         .after_step(|node| assume(node, |node| end_of_stream(node, 1)))
-        .breaks(REGULAR, one_read());
+        .breaks(REGULAR, one_read())
+        .long();
     table
         .bug(
             "pending-not-repaired",
@@ -89,7 +93,8 @@ fn of_rules(suite: &mut Suite) {
                 answer_of_pending(node, |task| matches!(task, Task::Repair(_)))
             });
         })
-        .breaks(MONOTONIC, two_reads());
+        .breaks(MONOTONIC, two_reads())
+        .long();
     table
         .bug(
             "no-barrier",
@@ -97,7 +102,8 @@ fn of_rules(suite: &mut Suite) {
         )
         .changes("super::database::view::may_advance")
         .after_step(|node| assume(node, report_of_switch))
-        .breaks(REGULAR, one_read());
+        .breaks(REGULAR, one_read())
+        .long();
     table
         .bug(
             "nothing-streamed",
@@ -129,18 +135,21 @@ fn of_steps(suite: &mut Suite) {
             Handling::Pass
         })
         .breaks(IN_ORDER, nodes(5).client([join(3)]))
-        .with(|model| Droppable::Database.drop_from(model, false));
+        .with(|model| Droppable::Database.drop_from(model, false))
+        .long();
     table
         .bug("lying-disk", "a disk loses what it acknowledged")
         .breaks(REGULAR, one_read().limit(calls_at(0)).crashes_of(0..1, 1))
-        .with(|model| model.disk(DiskModel::Lying));
+        .with(|model| model.disk(DiskModel::Lying))
+        .long();
 
     let mut table = suite.table(|bounds| dropped_unfenced(model(bounds), bounds));
     table
         .bug("no-polls", "nodes do not poll for lost steps")
         .changes("steps::poll")
         .on_timer(|_, timer| Handling::ignore_if(*timer == Timer::Poll))
-        .breaks(ENDS, nodes(5).client([join(3)]));
+        .breaks(ENDS, nodes(5).client([join(3)]))
+        .long();
     table
         .bug(
             "no-retries",
@@ -153,7 +162,8 @@ fn of_steps(suite: &mut Suite) {
         .breaks(
             CALLS_RETURN,
             nodes(5).set(retrying).client([join(3), put()]),
-        );
+        )
+        .long();
 }
 
 /// These bugs keep or lose cells and hints when a node learns a step.
@@ -170,7 +180,8 @@ fn of_cleanup(suite: &mut Suite) {
                 node.state.durable.database.hints = node.before.durable.database.hints.clone();
             }
         })
-        .breaks(HINTED, hinted());
+        .breaks(HINTED, hinted())
+        .long();
     suite
         .table(|bounds| dropped_unfenced(model(bounds), bounds))
         .bug(
@@ -183,7 +194,8 @@ fn of_cleanup(suite: &mut Suite) {
                 node.state.volatile.cleanup = Cleanup::Done;
             }
         })
-        .breaks(ENDS, nodes(4).limit(factor(2)).client([join(2), put()]));
+        .breaks(ENDS, nodes(4).limit(factor(2)).client([join(2), put()]))
+        .long();
     suite
         .table(|bounds| dropped_unfenced(repairing(bounds, CONVERGE), bounds))
         .bug(
@@ -199,7 +211,8 @@ fn of_cleanup(suite: &mut Suite) {
             }
         })
         .breaks(CONVERGE, compared())
-        .with(with_late_timers);
+        .with(with_late_timers)
+        .long();
 }
 
 fn of_transactions(suite: &mut Suite) {
@@ -232,7 +245,8 @@ fn of_transactions(suite: &mut Suite) {
             })
         })
         .breaks(LINEARIZABLE, transactions::continued())
-        .with(transactions::after_promise);
+        .with(transactions::after_promise)
+        .long();
     table
         .bug(
             "old-majority-alone",
@@ -245,7 +259,8 @@ fn of_transactions(suite: &mut Suite) {
             });
         })
         .breaks(LINEARIZABLE, transactions::during_switch())
-        .with(transactions::after_stream);
+        .with(transactions::after_stream)
+        .long();
 }
 
 fn of_the_log(suite: &mut Suite) {
@@ -254,7 +269,8 @@ fn of_the_log(suite: &mut Suite) {
         .bug("single-log", "the first member alone orders the steps")
         .changes("steps::propose")
         .set(cluster::log(Log::Node(NodeId(0))))
-        .breaks(CAN_CHANGE, log::replicated(4).client([join(3)]));
+        .breaks(CAN_CHANGE, log::replicated(4).client([join(3)]))
+        .long();
     table
         .bug("no-abort", "an announced change cannot be aborted")
         .changes("steps::propose")
@@ -269,7 +285,8 @@ fn of_the_log(suite: &mut Suite) {
             Handling::Pass
         })
         .breaks(CAN_ABORT, log::dead_spare())
-        .with(log::aborting);
+        .with(log::aborting)
+        .long();
     table
         .bug(
             "answered-at-once",
@@ -283,7 +300,8 @@ fn of_the_log(suite: &mut Suite) {
             }
         })
         .breaks(TRUE, log::dead_spare())
-        .with(log::aborting);
+        .with(log::aborting)
+        .long();
     table
         .bug(
             "accepted-ignored",
@@ -297,7 +315,8 @@ fn of_the_log(suite: &mut Suite) {
             }
         })
         .breaks(AGREE, log::race())
-        .with(log::racing);
+        .with(log::racing)
+        .long();
 }
 
 /// Handles a message of the database although it comes from an earlier stage, if `is_admitted`.

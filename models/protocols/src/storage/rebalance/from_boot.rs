@@ -24,7 +24,8 @@ pub(super) fn add(suite: &mut Suite) {
         .holds("from-boot", cluster.client([join(2), put(), get()]))
         .about("with polls, hints and anti-entropy")
         .with(crashing_in_a_join(2))
-        .by_subsumption();
+        .by_subsumption()
+        .long();
 }
 
 /// The default settings of a database whose ring may change, except that a client request is

@@ -258,7 +258,8 @@ pub(super) fn add(suite: &mut Suite) {
     table
         .holds("replicated", replicated(4).client([join(3), put(), get()]))
         .with(in_one_ballot)
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     table
         .holds("race", race().limit(ballots(2)))
         .about("the switch competes with the abort")
@@ -304,5 +305,6 @@ pub(super) fn add(suite: &mut Suite) {
         .by_subsumption()
         // In the playground a person may abort a change, which the history variables of most other
         // models would report as a violation.
-        .for_playground();
+        .for_playground()
+        .long();
 }

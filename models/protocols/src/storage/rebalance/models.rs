@@ -135,7 +135,8 @@ pub(super) fn add(suite: &mut Suite) {
     let plus_pending = two_reads().set(|machine| machine.write_quorum = WriteQuorum::PlusPending);
     table
         .holds("quorum-plus-pending", plus_pending.limit(calls_at(1)))
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     table.holds("leave", of_two(leave(0))).by_subsumption();
     table
         .holds(
@@ -144,20 +145,22 @@ pub(super) fn add(suite: &mut Suite) {
         )
         // A write has returned before the read begins.
         .with(|model| model.except(FINDS_EARLY))
-        .with(|model| {
-            model.sometimes("a step of the change restarts a write", has_restarted_write)
-        });
+        .with(|model| model.sometimes("a step of the change restarts a write", has_restarted_write))
+        .long();
     table
         .holds("join-and-leave", of_two(join(2)).client([leave(2)]))
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     table
         .holds("crash", one_read().limit(calls_at(1)).crashes_of(3..4, 1))
         .with(crashing_in_a_join(3))
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     table
         .holds("any-crash", of_two(join(2)).crashes_of(0..3, 1))
         .with(crashing_in_a_join(2))
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     let small = of_two(join(2)).limit(calls_at(0));
     table.sound(SoundnessCheck::obsolete, "obsolete reads and writes", small);
 

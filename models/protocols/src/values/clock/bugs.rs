@@ -35,7 +35,8 @@ fn of_lamport_clocks(suite: &mut Suite) {
         )
         .changes("self::timestamping::boot")
         .before_boot(|disk| disk.clock = Lamport::default())
-        .breaks(CLOCK_CONDITION, two().crashes(1));
+        .breaks(CLOCK_CONDITION, two().crashes(1))
+        .long();
     table
         .bug(
             "no-tie-break",
@@ -43,7 +44,8 @@ fn of_lamport_clocks(suite: &mut Suite) {
         )
         .changes("lamport::Lamport::tick")
         .after_step(|node| stamps(node.outputs).for_each(|stamp| stamp.node = NodeId(0)))
-        .breaks(UNIQUE, two());
+        .breaks(UNIQUE, two())
+        .long();
 
     let mut table = suite.table(properties::strong);
     table
@@ -52,7 +54,8 @@ fn of_lamport_clocks(suite: &mut Suite) {
             "Lamport clocks are used to detect concurrent events",
         )
         .breaks(STRONG_CLOCK_CONDITION, two())
-        .with(|model| model.outside_specification("Lamport clocks stand in for vector clocks"));
+        .with(|model| model.outside_specification("Lamport clocks stand in for vector clocks"))
+        .long();
 }
 
 fn of_vector_clocks(suite: &mut Suite) {
@@ -102,7 +105,8 @@ fn of_hybrid_clocks(suite: &mut Suite) {
             let message = message.clone();
             run_at(time, node, Input::Message { from, message })
         })
-        .breaks(CLOCK_CONDITION, short(2));
+        .breaks(CLOCK_CONDITION, short(2))
+        .long();
     table
         .bug(
             "naive",
@@ -114,7 +118,8 @@ fn of_hybrid_clocks(suite: &mut Suite) {
             let counter = 0;
             run_at(HybridTime { physical, counter }, node, input.clone())
         })
-        .breaks(BOUNDED, short(2));
+        .breaks(BOUNDED, short(2))
+        .long();
     table
         .bug("wall-clock", "timestamps are physical times")
         .changes("hybrid::Hybrid::advance")
@@ -135,7 +140,8 @@ fn of_hybrid_clocks(suite: &mut Suite) {
             time.counter += 1;
             run_at(time, node, input.clone())
         })
-        .breaks(COUNTED, short(2));
+        .breaks(COUNTED, short(2))
+        .long();
     table
         .bug(
             "hybrid-not-persisted",
@@ -143,7 +149,8 @@ fn of_hybrid_clocks(suite: &mut Suite) {
         )
         .changes("self::timestamping::boot")
         .before_boot(|disk| disk.clock = Hybrid::default())
-        .breaks(CLOCK_CONDITION, short(2).crashes(1));
+        .breaks(CLOCK_CONDITION, short(2).crashes(1))
+        .long();
 
     let mut table = suite.table(properties::faulty_clock);
     table
@@ -181,7 +188,8 @@ fn of_siblings(suite: &mut Suite) {
             }
             node.state.durable.versions = kept;
         })
-        .breaks(NOTHING_LOST, two());
+        .breaks(NOTHING_LOST, two())
+        .long();
     table
         .bug(
             "context-without-dots",
@@ -196,7 +204,8 @@ fn of_siblings(suite: &mut Suite) {
                 }
             }
         })
-        .breaks(NOTHING_KEPT, two());
+        .breaks(NOTHING_KEPT, two())
+        .long();
     table
         .bug(
             "arrival-wins",

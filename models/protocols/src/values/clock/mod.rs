@@ -113,7 +113,9 @@ fn models(suite: &mut Suite) {
 
     let mut table = suite.table(properties::hybrid).about("hybrid clocks");
     let short = |count| nodes(count).set(events(2)).set(until(2));
-    table.holds("hybrid", nodes(3).set(events(2)).set(until(1)));
+    table
+        .holds("hybrid", nodes(3).set(events(2)).set(until(1)))
+        .long();
     table
         .holds("hybrid-long", nodes(2).set(events(3)).set(until(3)))
         .deep();

@@ -47,7 +47,8 @@ fn of_consistency_proofs(suite: &mut Suite) {
         .on_message(extends_if(|older, newer, claimed, proof| {
             extends(older, newer, claimed, proof) || extends(newer, older, claimed, proof)
         }))
-        .breaks(APPEND_ONLY, fork());
+        .breaks(APPEND_ONLY, fork())
+        .long();
     table
         .bug(
             "older-root-unchecked",
@@ -58,7 +59,8 @@ fn of_consistency_proofs(suite: &mut Suite) {
             let roots = roots(&SymbolicHash, older, newer.size, &proof.0);
             claimed == older.size && roots.is_some_and(|(_, new)| new == newer.root)
         }))
-        .breaks(APPEND_ONLY, nodes(2).limit(forging(4)));
+        .breaks(APPEND_ONLY, nodes(2).limit(forging(4)))
+        .long();
     table
         .bug(
             "newer-root-unchecked",
@@ -69,7 +71,8 @@ fn of_consistency_proofs(suite: &mut Suite) {
             let roots = roots(&SymbolicHash, older, newer.size, &proof.0);
             claimed == older.size && roots.is_some_and(|(old, _)| old == older.root)
         }))
-        .breaks(APPEND_ONLY, fork());
+        .breaks(APPEND_ONLY, fork())
+        .long();
 }
 
 /// These mistakes are in the use of heads, and in no function of the library.
@@ -91,7 +94,8 @@ fn of_followers(suite: &mut Suite) {
         )
         .changes("self::follower::compare")
         .on_message(mistakes(Relation::Forked, Relation::Agree))
-        .breaks(AGREEMENT, fork());
+        .breaks(AGREEMENT, fork())
+        .long();
     table
         .bug("no-gossip", "clients do not compare their heads")
         .changes("self::follower::on_timer")
@@ -100,7 +104,8 @@ fn of_followers(suite: &mut Suite) {
                 *peers = NodeSet::EMPTY;
             }
         })
-        .breaks(FORK_FOUND, fork());
+        .breaks(FORK_FOUND, fork())
+        .long();
 
     let mut table = suite.table(properties::honest);
     let short = || nodes(3).set(appending(&["a", "b"]));
@@ -111,7 +116,8 @@ fn of_followers(suite: &mut Suite) {
         )
         .changes("self::follower::boot")
         .before_boot(|disk| disk.head = empty_head())
-        .breaks(APPEND_ONLY, short().crashes_of(1..3, 1));
+        .breaks(APPEND_ONLY, short().crashes_of(1..3, 1))
+        .long();
     table
         .bug(
             "newer-is-a-fork",
@@ -119,7 +125,8 @@ fn of_followers(suite: &mut Suite) {
         )
         .changes("self::follower::compare")
         .on_message(mistakes(Relation::Unknown, Relation::Forked))
-        .breaks(NEVER_ACCUSED, short());
+        .breaks(NEVER_ACCUSED, short())
+        .long();
     table
         .bug(
             "equal-needs-a-proof",
@@ -127,7 +134,8 @@ fn of_followers(suite: &mut Suite) {
         )
         .changes("self::follower::compare")
         .on_message(mistakes(Relation::Agree, Relation::Unknown))
-        .breaks(CATCHES_UP, short());
+        .breaks(CATCHES_UP, short())
+        .long();
     table
         .again("equal-needs-a-proof")
         .named(
@@ -136,7 +144,8 @@ fn of_followers(suite: &mut Suite) {
         )
         .breaks(UNDER_PARTITIONS, short())
         // `except` removes a property from the model.
-        .with(|model| under_partitions(model).except(CATCHES_UP));
+        .with(|model| under_partitions(model).except(CATCHES_UP))
+        .long();
 
     let mut table = suite.table(properties::accused);
     let long = nodes(3).set(appending(&["a", "b", "a"]));
@@ -146,7 +155,8 @@ fn of_followers(suite: &mut Suite) {
             "heads are not signed, and a Byzantine client forges some",
         )
         .breaks(NEVER_ACCUSED, long.limit(forging(3)))
-        .with(|model| model.outside_specification("a client can sign in the name of the log"));
+        .with(|model| model.outside_specification("a client can sign in the name of the log"))
+        .long();
 }
 
 fn of_readers(suite: &mut Suite) {
@@ -170,14 +180,16 @@ fn of_readers(suite: &mut Suite) {
             claimed.head.size = proven.size;
             tree.includes(index, &claimed)
         }))
-        .breaks(IN_PLACE, up_to(3));
+        .breaks(IN_PLACE, up_to(3))
+        .long();
     table
         .bug(
             "any-size",
             "the log signs heads of another size than that of the list under their root",
         )
         .breaks(IN_PLACE, up_to(3).limit(|log| log.signs_any_size = true))
-        .with(|model| model.outside_specification("a head is that of no list"));
+        .with(|model| model.outside_specification("a head is that of no list"))
+        .long();
     table
         .bug(
             "three-bugs-together",
@@ -213,7 +225,8 @@ fn of_readers(suite: &mut Suite) {
                 root.as_ref() == Some(&head.root)
             })
         }))
-        .breaks(ONE_FORM, up_to(2));
+        .breaks(ONE_FORM, up_to(2))
+        .long();
     table
         .bug(
             "duplicates-last-node",

@@ -134,7 +134,7 @@ fn models(suite: &mut Suite) {
         .holds("follow-partition", nodes(3).set(appending(&["a", "b"])))
         .about("a partition lasts")
         .with(under_partitions);
-    table.holds("follow-three", three(4));
+    table.holds("follow-three", three(4)).long();
 
     let mut table = suite
         .table(properties::accused)
@@ -157,7 +157,8 @@ fn models(suite: &mut Suite) {
         .deep();
     table
         .holds("fork-crash", nodes(3).limit(forging(2)).crashes_of(1..3, 2))
-        .with(crashing_on_a_fork);
+        .with(crashing_on_a_fork)
+        .long();
 
     let mut table = suite
         .table(properties::reading)

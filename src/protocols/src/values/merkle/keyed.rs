@@ -372,7 +372,7 @@ fn joined<H: Hasher>(hasher: &H, digests: impl IntoIterator<Item = H::Digest>) -
     joined.unwrap_or_else(|| hasher.empty())
 }
 
-/// The places of keyed trees. The tests of `merkle_sync` in `tests/tests/protocols` compare whole
+/// The places of keyed trees. The tests of `merkle_sync` in `tests/protocols` compare whole
 /// trees.
 #[cfg(test)]
 mod tests {

@@ -45,7 +45,8 @@ fn of_request_ids(suite: &mut Suite) {
                 }
             }
         })
-        .breaks(LINEARIZABLE, shared());
+        .breaks(LINEARIZABLE, shared())
+        .long();
     table
         .bug(
             "answers-without-digest",
@@ -61,7 +62,8 @@ fn of_request_ids(suite: &mut Suite) {
                 answer.value.of = waiting.request.value.operation.digest();
             }
         })
-        .breaks(LINEARIZABLE, shared());
+        .breaks(LINEARIZABLE, shared())
+        .long();
     // The client without requests adds the other node.
     let retrying = silent().limit(retries).client([increment(), increment()]);
     table
@@ -80,7 +82,8 @@ fn of_request_ids(suite: &mut Suite) {
             let sessions = &mut node.state.durable.service.sessions;
             *sessions = without_expiry(sessions);
         })
-        .breaks(LINEARIZABLE, expiring_session());
+        .breaks(LINEARIZABLE, expiring_session())
+        .long();
 }
 
 fn of_replies(suite: &mut Suite) {
@@ -91,7 +94,8 @@ fn of_replies(suite: &mut Suite) {
         .bug("one-answer", "a client accepts the first answer")
         .changes("client::on_answer")
         .set(|replica| replica.sizes.honest = 1)
-        .breaks(LINEARIZABLE, lying.client([increment()]));
+        .breaks(LINEARIZABLE, lying.client([increment()]))
+        .long();
     table
         .bug(
             "small-read-quorum",
@@ -99,7 +103,8 @@ fn of_replies(suite: &mut Suite) {
         )
         .changes("reading::on_reading")
         .set(|replica| replica.sizes.readings = 2)
-        .breaks(LINEARIZABLE, reading(replicas(4, &[3], 1)));
+        .breaks(LINEARIZABLE, reading(replicas(4, &[3], 1)))
+        .long();
     table
         .bug(
             "reads-at-once",
@@ -116,7 +121,8 @@ fn of_replies(suite: &mut Suite) {
             node.state.durable.certificates = certificates;
             Handling::Ignore
         })
-        .breaks(LINEARIZABLE, reading(replying(sum(1))));
+        .breaks(LINEARIZABLE, reading(replying(sum(1))))
+        .long();
 }
 
 fn of_primaries(suite: &mut Suite) {
@@ -151,7 +157,8 @@ fn of_primaries(suite: &mut Suite) {
             handle_as(node, input.clone(), |replica| replica.sizes.honest -= 1)
         })
         .breaks(OUTVOTED, isolated())
-        .with(outvoting);
+        .with(outvoting)
+        .long();
     table
         .bug(
             "times-out-alone",
@@ -201,7 +208,8 @@ fn of_missing_messages(suite: &mut Suite) {
             node.state.volatile.votes = votes;
             Handling::Ignore
         })
-        .breaks(EXECUTED, first_primary(Behaviour::Votes));
+        .breaks(EXECUTED, first_primary(Behaviour::Votes))
+        .long();
     let mut table = suite.table(model);
     table
         .bug(
@@ -222,7 +230,8 @@ fn of_missing_messages(suite: &mut Suite) {
                 matches!(message, Message::Status { view, .. } if node.state.durable.view < *view),
             )
         })
-        .breaks(EXECUTED, first_primary(Behaviour::All));
+        .breaks(EXECUTED, first_primary(Behaviour::All))
+        .long();
     let three = replicas(3, &[0], 2).set(quorums(1, 3));
     let silent = three.limit(sending(Behaviour::Silent));
     table
@@ -230,5 +239,6 @@ fn of_missing_messages(suite: &mut Suite) {
             "three-need-three",
             "three replicas have quorums of three, and one is silent",
         )
-        .breaks(EXECUTED, silent.client([increment()]));
+        .breaks(EXECUTED, silent.client([increment()]))
+        .long();
 }

@@ -22,7 +22,8 @@ fn of_senders(suite: &mut Suite) {
         .bug("nothing-carried", "view changes contain no certificates")
         .changes("view_change::view_change")
         .after_step(|node| carry_only(node, |_, _, _| false))
-        .breaks(AGREEMENT, four(0, 2));
+        .breaks(AGREEMENT, four(0, 2))
+        .long();
     table
         .bug(
             "only-committed-carried",
@@ -37,7 +38,8 @@ fn of_senders(suite: &mut Suite) {
                 })
             });
         })
-        .breaks(AGREEMENT, four(0, 2));
+        .breaks(AGREEMENT, four(0, 2))
+        .long();
     table
         .bug(
             "executed-not-carried",
@@ -49,7 +51,8 @@ fn of_senders(suite: &mut Suite) {
                 durable.service.executed < prepared.sequence
             });
         })
-        .breaks(AGREEMENT, four(0, 2));
+        .breaks(AGREEMENT, four(0, 2))
+        .long();
     table
         .bug(
             "one-view-carried",
@@ -57,7 +60,8 @@ fn of_senders(suite: &mut Suite) {
         )
         .changes("view_change::view_change")
         .after_step(|node| carry_only(node, |_, view, prepared| prepared.view.next() == view))
-        .breaks(AGREEMENT, four(2, 3));
+        .breaks(AGREEMENT, four(2, 3))
+        .long();
     table
         .bug(
             "stays-after-leaving",
@@ -73,7 +77,8 @@ fn of_senders(suite: &mut Suite) {
             }
             Handling::Ignore
         })
-        .breaks(AGREEMENT, four(0, 2));
+        .breaks(AGREEMENT, four(0, 2))
+        .long();
 }
 
 /// Removes certificates from a replica's own view change. `is_kept` gets the disk before the step,
@@ -108,7 +113,8 @@ fn of_receivers(suite: &mut Suite) {
                 each_change(&mut new_view.value, validate);
             }
         })
-        .breaks(AGREEMENT, forging());
+        .breaks(AGREEMENT, forging())
+        .long();
     table
         .bug(
             "orders-trusted",
@@ -125,7 +131,8 @@ fn of_receivers(suite: &mut Suite) {
                 });
             }
         })
-        .breaks(AGREEMENT, forging());
+        .breaks(AGREEMENT, forging())
+        .long();
     table
         .bug(
             "oldest-certificate-wins",

@@ -105,29 +105,29 @@ const fn row(subject: NodeId, features: &'static [Feature], fault: Fault) -> Row
     }
 }
 
-const TABLE: &[Row] = &[
-    row(N0, &[Ordering], PermanentPartition(4)),
-    row(N0, &[Ordering, Batches], Crash),
-    row(N1, &[ViewChange], PermanentPartition(4)),
-    row(N1, &[Ordering, ViewChange], Crash),
-    row(N1, &[Batches, Checkpoint, ViewChange], Crash),
-    row(N1, &[Batches, Transfer, ViewChange], Loss),
-    row(N1, &[Batches, ViewChange, Reads], Loss),
-    row(N1, &[Batches, ViewChange, Tokens], Loss),
-    row(N2, &[Ordering], Flood),
-    row(N2, &[Checkpoint], PermanentPartition(5)),
-    row(N2, &[Reads], Byzantine(N3)),
-    row(N2, &[ViewChange], Byzantine(N1)),
-    row(N2, &[Transfer], Byzantine(N3)),
-    row(N2, &[Ordering, Checkpoint], Byzantine(N0)),
-    row(N2, &[Ordering, Transfer], Byzantine(N1)),
-    row(N2, &[Transfer, ViewChange], Byzantine(N3)),
-    row(N2, &[Ordering, Reads], Loss),
-    row(N2, &[Ordering, Tokens], Loss),
-    row(N2, &[Checkpoint, Transfer], Crash),
-    row(N2, &[Transfer, Reads], Crash),
-    row(N2, &[Transfer, Tokens], Crash),
-    row(N2, &[Checkpoint, Reads, Tokens], Crash),
+const TABLE: &[(Row, bool)] = &[
+    (row(N0, &[Ordering], PermanentPartition(4)), LONG),
+    (row(N0, &[Ordering, Batches], Crash), QUICK),
+    (row(N1, &[ViewChange], PermanentPartition(4)), QUICK),
+    (row(N1, &[Ordering, ViewChange], Crash), LONG),
+    (row(N1, &[Batches, Checkpoint, ViewChange], Crash), LONG),
+    (row(N1, &[Batches, Transfer, ViewChange], Loss), LONG),
+    (row(N1, &[Batches, ViewChange, Reads], Loss), LONG),
+    (row(N1, &[Batches, ViewChange, Tokens], Loss), LONG),
+    (row(N2, &[Ordering], Flood), QUICK),
+    (row(N2, &[Checkpoint], PermanentPartition(5)), QUICK),
+    (row(N2, &[Reads], Byzantine(N3)), QUICK),
+    (row(N2, &[ViewChange], Byzantine(N1)), QUICK),
+    (row(N2, &[Transfer], Byzantine(N3)), LONG),
+    (row(N2, &[Ordering, Checkpoint], Byzantine(N0)), LONG),
+    (row(N2, &[Ordering, Transfer], Byzantine(N1)), LONG),
+    (row(N2, &[Transfer, ViewChange], Byzantine(N3)), LONG),
+    (row(N2, &[Ordering, Reads], Loss), LONG),
+    (row(N2, &[Ordering, Tokens], Loss), LONG),
+    (row(N2, &[Checkpoint, Transfer], Crash), QUICK),
+    (row(N2, &[Transfer, Reads], Crash), LONG),
+    (row(N2, &[Transfer, Tokens], Crash), LONG),
+    (row(N2, &[Checkpoint, Reads, Tokens], Crash), LONG),
 ];
 
 /// The sequence number of the last write of the prefix.
@@ -631,10 +631,11 @@ fn model(bounds: &DeployedBounds<Row>) -> Model {
 
 pub(super) fn add(suite: &mut Suite) {
     let mut table = suite.table(model).about("deployed settings");
-    for row in TABLE {
+    for &(row, is_long) in TABLE {
         table
             .holds(row.name().leak(), row.bounds())
-            .by_subsumption();
+            .by_subsumption()
+            .long_if(is_long);
     }
     bugs::add(suite);
 }
@@ -643,7 +644,7 @@ pub(super) fn add(suite: &mut Suite) {
 pub(in crate::consensus::pbft) fn has_every_pair() -> Result<(), String> {
     for one in FEATURES {
         for other in FEATURES {
-            if !TABLE.iter().any(|row| row.has(one) && row.has(other)) {
+            if !TABLE.iter().any(|(row, _)| row.has(one) && row.has(other)) {
                 return Err(format!("no row has both {one:?} and {other:?}: add one"));
             }
         }

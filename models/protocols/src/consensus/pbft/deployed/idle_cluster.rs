@@ -115,5 +115,6 @@ pub(super) fn add(suite: &mut Suite) {
         )
         .changes("repair::on_idle_timeout")
         .on_timer(|node, timer| ignore_timer(node, *timer, *timer == Timer::Idle))
-        .breaks(CATCHES_UP, nodes(4));
+        .breaks(CATCHES_UP, nodes(4))
+        .long();
 }

@@ -303,7 +303,8 @@ pub(super) fn add(suite: &mut Suite) {
             }
             Handling::Pass
         })
-        .breaks(NOT_DEPOSED, nodes(6));
+        .breaks(NOT_DEPOSED, nodes(6))
+        .long();
     suite
         .table(conflicting_requests)
         .about(about)

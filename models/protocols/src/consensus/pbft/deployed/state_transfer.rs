@@ -601,7 +601,8 @@ pub(super) fn add(suite: &mut Suite) {
                 source.silence = 0;
             }
         })
-        .breaks(TRANSFER_ENDS, nodes(4));
+        .breaks(TRANSFER_ENDS, nodes(4))
+        .long();
 
     let mut table = suite
         .table(|bounds| model(bounds, CheckpointAndCrash))
@@ -632,7 +633,8 @@ pub(super) fn add(suite: &mut Suite) {
             }
             Handling::Ignore
         })
-        .breaks(CERTIFIED, crashing());
+        .breaks(CERTIFIED, crashing())
+        .long();
 }
 
 /// Makes a replica expect these pages, at the places where it misses a node.

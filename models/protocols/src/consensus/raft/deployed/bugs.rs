@@ -32,6 +32,7 @@ use crate::common::properties::SERVES_WHILE_PARTITION;
 
 pub(super) fn add(suite: &mut Suite) {
     of_members_and_sizes(suite);
+    of_voters(suite);
     of_quorum_checks(suite);
     of_progress(suite);
     of_lasting_faults(suite);
@@ -54,7 +55,8 @@ fn of_members_and_sizes(suite: &mut Suite) {
             }
         })
         .breaks(ANSWERS, growing())
-        .with(for_growing);
+        .with(for_growing)
+        .long();
     table
         .bug(
             "server-snapshot-without-members",
@@ -68,7 +70,8 @@ fn of_members_and_sizes(suite: &mut Suite) {
             }
         })
         .breaks(SNAPSHOTS, growing())
-        .with(for_growing);
+        .with(for_growing)
+        .long();
     table
         .bug(
             "server-ignores-snapshot-bytes",
@@ -79,7 +82,8 @@ fn of_members_and_sizes(suite: &mut Suite) {
             handle_with(node, input, |server| server.snapshot_bytes = usize::MAX)
         })
         .breaks(BOUNDED, by_size())
-        .with(for_sizes);
+        .with(for_sizes)
+        .long();
     table
         .bug(
             "server-never-bounds-log",
@@ -90,7 +94,8 @@ fn of_members_and_sizes(suite: &mut Suite) {
             handle_with(node, input, |server| server.kept_bytes_max = usize::MAX)
         })
         .breaks(BOUNDED, by_size())
-        .with(for_sizes);
+        .with(for_sizes)
+        .long();
     table
         .bug(
             "server-ignores-batch-bytes",
@@ -101,7 +106,12 @@ fn of_members_and_sizes(suite: &mut Suite) {
             handle_with(node, input, |server| server.raft.batch_bytes_max = u32::MAX)
         })
         .breaks(MESSAGES, by_size())
-        .with(for_sizes);
+        .with(for_sizes)
+        .long();
+}
+
+fn of_voters(suite: &mut Suite) {
+    let mut table = suite.table(model);
     table
         .bug(
             "server-removes-last-voter",
@@ -121,7 +131,8 @@ fn of_members_and_sizes(suite: &mut Suite) {
             Handling::Pass
         })
         .breaks(REFUSALS, growing())
-        .with(for_growing);
+        .with(for_growing)
+        .long();
     table
         .bug(
             "server-trusts-strangers",
@@ -134,7 +145,8 @@ fn of_members_and_sizes(suite: &mut Suite) {
             })
         })
         .breaks(IGNORED, growing())
-        .with(for_growing);
+        .with(for_growing)
+        .long();
 }
 
 fn of_quorum_checks(suite: &mut Suite) {
@@ -149,7 +161,8 @@ fn of_quorum_checks(suite: &mut Suite) {
             }
         })
         .breaks(STEPS_DOWN, quorum_checks())
-        .with(for_quorum_checks);
+        .with(for_quorum_checks)
+        .long();
     table
         .bug(
             "server-endless-grace",
@@ -165,7 +178,8 @@ fn of_quorum_checks(suite: &mut Suite) {
             }
         })
         .breaks(STEPS_DOWN, backoff())
-        .with(for_backoff);
+        .with(for_backoff)
+        .long();
     table
         .bug(
             "server-hears-nobody",
@@ -178,7 +192,8 @@ fn of_quorum_checks(suite: &mut Suite) {
             }
         })
         .breaks(STAYS, quorum_checks())
-        .with(for_quorum_checks);
+        .with(for_quorum_checks)
+        .long();
 }
 
 fn of_progress(suite: &mut Suite) {
@@ -196,7 +211,8 @@ fn of_progress(suite: &mut Suite) {
             }
         })
         .breaks(PROMPT, growing())
-        .with(for_growing);
+        .with(for_growing)
+        .long();
     table
         .bug(
             "server-one-chunk-per-heartbeat",
@@ -223,7 +239,8 @@ fn of_progress(suite: &mut Suite) {
             Handling::Ignore
         })
         .breaks(CATCHES_UP, lagging())
-        .with(for_lagging);
+        .with(for_lagging)
+        .long();
     table
         .bug(
             "server-ignores-term-of-pre-vote",
@@ -242,7 +259,8 @@ fn of_progress(suite: &mut Suite) {
             Handling::Pass
         })
         .breaks(A_LEADER_COMMITS, deposed_leader())
-        .with(for_deposed_leader);
+        .with(for_deposed_leader)
+        .long();
     table
         .bug(
             "server-learner-never-campaigns",
@@ -257,7 +275,8 @@ fn of_progress(suite: &mut Suite) {
             Handling::ignore_if(is_behind && learners.contains(node.machine.raft.me))
         })
         .breaks(A_LEADER_COMMITS, promotion())
-        .with(for_promotion);
+        .with(for_promotion)
+        .long();
     table
         .bug(
             "server-forgets-forwarded-calls",
@@ -266,7 +285,8 @@ fn of_progress(suite: &mut Suite) {
         .changes("server::execute")
         .on_input(|node, _| node.state.volatile.origins = Map::new())
         .breaks(ONE_ENTRY, forwarded_put())
-        .with(for_forwarded_put);
+        .with(for_forwarded_put)
+        .long();
 }
 
 fn of_lasting_faults(suite: &mut Suite) {
@@ -282,7 +302,8 @@ fn of_lasting_faults(suite: &mut Suite) {
             change_presuming(node, call, |_| everyone)
         })
         .breaks(STAYS_ALIVE, dead_voter())
-        .with(for_dead_voter);
+        .with(for_dead_voter)
+        .long();
     table
         .bug(
             "server-counts-earlier-answers",
@@ -291,7 +312,8 @@ fn of_lasting_faults(suite: &mut Suite) {
         .changes("server::poll::on_change")
         .on_call(|node, call| change_presuming(node, call, |leader| leader.heard))
         .breaks(STAYS_ALIVE, dead_voter())
-        .with(for_dead_voter);
+        .with(for_dead_voter)
+        .long();
     table
         .bug(
             "server-waits-for-dead-transferee",
@@ -306,7 +328,8 @@ fn of_lasting_faults(suite: &mut Suite) {
             )
         })
         .breaks(STAYS_ALIVE, dead_voter())
-        .with(for_dead_voter);
+        .with(for_dead_voter)
+        .long();
     table
         .bug(
             "server-hands-over-blindly",
@@ -322,7 +345,8 @@ fn of_lasting_faults(suite: &mut Suite) {
             }
         })
         .breaks(HANDS_OVER, dead_voter())
-        .with(for_dead_voter);
+        .with(for_dead_voter)
+        .long();
     table
         .bug(
             "server-deaf-leader-stays",
@@ -337,7 +361,8 @@ fn of_lasting_faults(suite: &mut Suite) {
             )
         })
         .breaks(SERVES_WHILE_PARTITION, forwarded_put())
-        .with(for_forwarded_put);
+        .with(for_forwarded_put)
+        .long();
     table
         .bug(
             "server-keeps-unanswered-calls",
@@ -346,7 +371,8 @@ fn of_lasting_faults(suite: &mut Suite) {
         .changes("server::on_timer")
         .on_timer(|node, timer| postpone_if(matches!(timer, Timer::GiveUp(_)), node, *timer))
         .breaks(FREED, forwarded_put())
-        .with(for_forwarded_put);
+        .with(for_forwarded_put)
+        .long();
 }
 
 fn of_slow_networks(suite: &mut Suite) {
@@ -361,7 +387,8 @@ fn of_slow_networks(suite: &mut Suite) {
             handle_with(node, input, |server| server.raft.window_bytes_max = 1 << 20)
         })
         .breaks(WINDOW, by_window())
-        .with(for_window);
+        .with(for_window)
+        .long();
     table
         .bug(
             "server-records-no-bytes",
@@ -378,7 +405,8 @@ fn of_slow_networks(suite: &mut Suite) {
             }
         })
         .breaks(WINDOW, by_window())
-        .with(for_window);
+        .with(for_window)
+        .long();
     table
         .bug(
             "server-ignores-window-of-chunks",
@@ -394,7 +422,8 @@ fn of_slow_networks(suite: &mut Suite) {
             Handling::Pass
         })
         .breaks(WINDOW, lagging_with_window())
-        .with(for_lagging_with_window);
+        .with(for_lagging_with_window)
+        .long();
     table
         .bug(
             "server-never-resends-chunks",
@@ -407,7 +436,8 @@ fn of_slow_networks(suite: &mut Suite) {
             })
         })
         .breaks(A_LEADER_COMMITS, lagging_with_window())
-        .with(for_lagging_with_window);
+        .with(for_lagging_with_window)
+        .long();
     table
         .bug(
             "server-fixed-election-timeout",
@@ -418,7 +448,8 @@ fn of_slow_networks(suite: &mut Suite) {
             handle_with(node, input, |server| server.raft.election_doublings_max = 0)
         })
         .breaks(GROWS, backoff())
-        .with(for_backoff);
+        .with(for_backoff)
+        .long();
 }
 
 fn of_promotion(suite: &mut Suite) {
@@ -442,7 +473,8 @@ fn of_promotion(suite: &mut Suite) {
             }
         })
         .breaks(KEEPS_PACE, steady_writes())
-        .with(for_steady_writes);
+        .with(for_steady_writes)
+        .long();
     table
         .bug(
             "server-caught-up-forever",
@@ -461,7 +493,8 @@ fn of_promotion(suite: &mut Suite) {
             }
         })
         .breaks(FALLS_BEHIND, steady_writes())
-        .with(for_steady_writes);
+        .with(for_steady_writes)
+        .long();
 }
 
 fn leader(state: &mut State<Server>) -> Option<&mut Leader> {

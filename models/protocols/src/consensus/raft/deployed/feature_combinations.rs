@@ -51,10 +51,12 @@ fn pairs(suite: &mut Suite) {
     let rows = [
         (
             "deployed-reads-leases-crash",
+            LONG,
             combining(&[Reads, Leases, Crash]).client_at(0..2, [Put("A"), Get]),
         ),
         (
             "deployed-reads-snapshots-membership",
+            LONG,
             combining(&[Reads, Snapshots, Membership])
                 .client_at(N0, [Put("A"), Get])
                 // The member that needs the snapshot is then part of every quorum.
@@ -62,16 +64,19 @@ fn pairs(suite: &mut Suite) {
         ),
         (
             "deployed-reads-transfer-window",
+            LONG,
             combining(&[Reads, Transfer, Window])
                 .client_at(N0, [Put("A"), Put("B"), Get])
                 .client_at(N0, [Op::Transfer(N1)]),
         ),
         (
             "deployed-leases-snapshots-window",
+            QUICK,
             combining(&[Leases, Snapshots, Window]).client_at(N0, [Put("A"), Get]),
         ),
         (
             "deployed-leases-membership-transfer",
+            LONG,
             combining(&[Leases, Membership, Transfer])
                 .limit(apart)
                 .client_at(N0, [Put("A"), Get])
@@ -80,6 +85,7 @@ fn pairs(suite: &mut Suite) {
         ),
         (
             "deployed-snapshots-transfer-crash",
+            LONG,
             combining(&[Snapshots, Transfer, Crash])
                 .client_at(N0, [Put("A")])
                 // The transferee needs a snapshot first.
@@ -87,13 +93,14 @@ fn pairs(suite: &mut Suite) {
         ),
         (
             "deployed-membership-window-crash",
+            LONG,
             combining(&[Membership, Window, Crash])
                 .client_at(N0, [Put("A")])
                 .client_at(N0, [Change(Remove(N0))]),
         ),
     ];
-    for (name, bounds) in rows {
-        table.holds(name, bounds).by_subsumption();
+    for (name, is_long, bounds) in rows {
+        table.holds(name, bounds).by_subsumption().long_if(is_long);
     }
 }
 
@@ -110,7 +117,8 @@ fn elections(suite: &mut Suite) {
         )
         .about("any member may lead the only term")
         .with(|model| reading(model).symmetric(NodeSet::first(3)))
-        .by_subsumption();
+        .by_subsumption()
+        .long();
 
     let mut table = suite.table(after_election).about(DEPLOYED);
     let reader = |features| {
@@ -120,14 +128,17 @@ fn elections(suite: &mut Suite) {
     };
     table
         .holds("deployed-reads", reader(&[Reads]))
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     table
         .holds("deployed-leases", reader(&[Leases]).limit(apart))
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     let again = combining(&[Crash]).limit(terms(&[&[0], &[0, 1]]));
     table
         .holds("deployed-crash", again.client_at(N0, [Put("A")]))
-        .by_subsumption();
+        .by_subsumption()
+        .long();
 
     let anyone = combining(&[Crash]).limit(terms(&[ANYONE, ANYONE]));
     suite

@@ -175,7 +175,8 @@ pub(super) fn add_models(suite: &mut Suite) {
         .holds("deployed-leader-crash", leader_crash())
         .about("n1 forwards, and the leader may crash before it writes an entry that it has sent")
         .with(for_leader_crash)
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     table
         .holds("deployed-giving-up", giving_up())
         .about("the follower forwards")
@@ -192,7 +193,8 @@ pub(super) fn add_bugs(suite: &mut Suite) {
         .changes("store::apply_once")
         .on_input(|node, _| node.state.volatile.raft.store.sessions = Records::default())
         .breaks(LINEARIZABLE, giving_up())
-        .with(for_giving_up);
+        .with(for_giving_up)
+        .long();
     table
         .bug(
             "server-unknown-reported-as-refused",
@@ -208,7 +210,8 @@ pub(super) fn add_bugs(suite: &mut Suite) {
             }
         })
         .breaks(LINEARIZABLE, giving_up())
-        .with(for_giving_up);
+        .with(for_giving_up)
+        .long();
     table
         .bug(
             "server-never-resent",
@@ -217,7 +220,8 @@ pub(super) fn add_bugs(suite: &mut Suite) {
         .changes("server::forward")
         .on_timer(|_, timer| Handling::ignore_if(matches!(timer, Timer::Resend(_))))
         .breaks(RETURNS, giving_up())
-        .with(for_giving_up);
+        .with(for_giving_up)
+        .long();
     table
         .bug(
             "server-counts-unwritten-entry",
@@ -235,5 +239,6 @@ pub(super) fn add_bugs(suite: &mut Suite) {
             }
         })
         .breaks(DURABLE, leader_crash())
-        .with(for_leader_crash);
+        .with(for_leader_crash)
+        .long();
 }

@@ -91,11 +91,13 @@ pub(super) fn add(suite: &mut Suite) {
     table
         .holds("deployed-snapshot", lagging())
         .with(for_lagging)
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     table
         .holds("deployed-window-snapshot", lagging_with_window())
         .with(for_lagging_with_window)
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     table
         .holds("deployed-growing", growing())
         .with(for_growing)
@@ -122,7 +124,8 @@ pub(super) fn add(suite: &mut Suite) {
         .holds("deployed-partitions-leader-removed", leaving_leader())
         .about("any partition that spares the link between the others begins meanwhile, and lasts")
         .with(for_leaving_leader)
-        .by_subsumption();
+        .by_subsumption()
+        .long();
 
     let jointly = growing_by(Replace(NodeSet::first(2)))
         .set(|server| server.raft.changes = MemberChanges::Joint);

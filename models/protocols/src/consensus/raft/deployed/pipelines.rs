@@ -116,7 +116,8 @@ pub(super) fn add_bugs(suite: &mut Suite) {
             }
         })
         .breaks(LINEARIZABLE, pipeline())
-        .with(for_pipeline);
+        .with(for_pipeline)
+        .long();
     table
         .bug(
             "server-late-batch-executed",
@@ -133,7 +134,8 @@ pub(super) fn add_bugs(suite: &mut Suite) {
             }
         })
         .breaks(IN_ORDER, pipeline())
-        .with(for_pipeline);
+        .with(for_pipeline)
+        .long();
     table
         .bug(
             "server-read-index-not-awaited",
@@ -146,5 +148,6 @@ pub(super) fn add_bugs(suite: &mut Suite) {
             }
         })
         .breaks(FRESH, read_index())
-        .with(for_read_index);
+        .with(for_read_index)
+        .long();
 }

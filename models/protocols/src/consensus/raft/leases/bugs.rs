@@ -24,7 +24,8 @@ pub(super) fn add(suite: &mut Suite) {
                 }
             }
         })
-        .breaks(LEASE_EXCLUSIVE, two_rivals());
+        .breaks(LEASE_EXCLUSIVE, two_rivals())
+        .long();
     table
         .bug(
             "lease-from-answer",
@@ -38,7 +39,8 @@ pub(super) fn add(suite: &mut Suite) {
                 }
             }
         })
-        .breaks(LEASE_EXCLUSIVE, rounds(1));
+        .breaks(LEASE_EXCLUSIVE, rounds(1))
+        .long();
     table
         .bug(
             "promise-forgotten",
@@ -46,7 +48,8 @@ pub(super) fn add(suite: &mut Suite) {
         )
         .changes("boot")
         .after_boot(|node| node.volatile.promised = false)
-        .breaks(LEASE_EXCLUSIVE, two_rivals().crashes_of(N1, 1));
+        .breaks(LEASE_EXCLUSIVE, two_rivals().crashes_of(N1, 1))
+        .long();
     table
         .bug(
             "lease-kept-during-transfer",
@@ -82,7 +85,8 @@ pub(super) fn add(suite: &mut Suite) {
                 leader.lease.given_up = false;
             }
         })
-        .breaks(LEASE_EXCLUSIVE, transferring());
+        .breaks(LEASE_EXCLUSIVE, transferring())
+        .long();
     table
         .bug(
             "lease-drift-past-the-bound",
@@ -93,5 +97,6 @@ pub(super) fn add(suite: &mut Suite) {
             LINEARIZABLE,
             reading().limit(|limits| limits.excess_drift = 1),
         )
-        .with(|drifting| drifting.compared_with(model(&reading())));
+        .with(|drifting| drifting.compared_with(model(&reading())))
+        .long();
 }

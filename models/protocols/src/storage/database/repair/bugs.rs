@@ -44,7 +44,8 @@ fn of_hints(suite: &mut Suite) {
                 node.state.durable.hints = node.before.durable.hints.clone();
             }
         })
-        .breaks(HINTED, writer.set(with_hints).crashes(1));
+        .breaks(HINTED, writer.set(with_hints).crashes(1))
+        .long();
     let mut table = suite.table(batches);
     table
         .again("hints-only-on-timeout")
@@ -52,7 +53,8 @@ fn of_hints(suite: &mut Suite) {
             "batch-logged-late",
             "a batch is kept only from the first timeout on",
         )
-        .breaks(WHOLE, one_batch());
+        .breaks(WHOLE, one_batch())
+        .long();
     table
         .bug(
             "batch-hint-dropped-early",
@@ -64,7 +66,8 @@ fn of_hints(suite: &mut Suite) {
                 node.state.durable.hints.remove(operation);
             }
         })
-        .breaks(WHOLE, one_batch());
+        .breaks(WHOLE, one_batch())
+        .long();
 }
 
 fn of_tombstones(suite: &mut Suite) {
@@ -90,7 +93,8 @@ fn of_tombstones(suite: &mut Suite) {
             three_replicas_and(1)
                 .set(without_read_repair)
                 .client(script),
-        );
+        )
+        .long();
     let compared = collectors(3).set(replicas(2)).set(with_anti_entropy);
     table
         .bug(
@@ -137,7 +141,8 @@ fn of_tombstones(suite: &mut Suite) {
             })
         })
         .breaks(SWEPT_STAYS, collectors(2).client([Write("A"), Delete]))
-        .with(called_at_first);
+        .with(called_at_first)
+        .long();
 }
 
 /// The correct code fails too, where a property asks for more than the settings guarantee.
@@ -148,7 +153,8 @@ fn of_assumptions(suite: &mut Suite) {
             "last-writer-wins",
             "the last writer wins, and the other concurrent write is lost",
         )
-        .breaks(CONCURRENT_STAY, concurrent_writers());
+        .breaks(CONCURRENT_STAY, concurrent_writers())
+        .long();
     let mut table = suite.table(repairing);
     let writer = || at_level_one(three_replicas_and(2)).client([Write("A")]);
     table
@@ -161,7 +167,8 @@ fn of_assumptions(suite: &mut Suite) {
         .with(|model| {
             let is_late = |timer: &Timer| *timer != Timer::Expire;
             model.fires_only_in_fair_suffix("all but the expiry of hints", is_late)
-        });
+        })
+        .long();
 }
 
 /// Stores the hint that the correct machine would have stored when the write began.

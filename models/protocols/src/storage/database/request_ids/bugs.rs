@@ -39,7 +39,8 @@ fn of_coordinators(suite: &mut Suite) {
         )
         .changes("expired_request_ids::keep_expired")
         .after_step(|node| node.state.volatile.expired = Expired::default())
-        .breaks(NEW, old_ids());
+        .breaks(NEW, old_ids())
+        .long();
     let mut table = suite.table(model);
     table
         .bug(
@@ -55,7 +56,8 @@ fn of_coordinators(suite: &mut Suite) {
                 .note(KEY, &old, &new, EXPIRED_MIN);
         })
         .breaks(ONE_MOMENT, one_ballot(3, 1).client(LATE_RETRY))
-        .with(|model| model.only(&[ONE_MOMENT.name]));
+        .with(|model| model.only(&[ONE_MOMENT.name]))
+        .long();
     table
         .bug(
             "lineage-dropped",
@@ -73,7 +75,8 @@ fn of_coordinators(suite: &mut Suite) {
                 .client([BareIncrement])
                 .client([BareIncrement]),
         )
-        .with(|model| model.only(&[LINEARIZABLE.name]));
+        .with(|model| model.only(&[LINEARIZABLE.name]))
+        .long();
     table
         .bug(
             "joins-running-ballot",
@@ -85,7 +88,8 @@ fn of_coordinators(suite: &mut Suite) {
             LINEARIZABLE,
             one_ballot(3, 2).client([Get]).client([BareIncrement, Get]),
         )
-        .with(|model| model.only(&[LINEARIZABLE.name]));
+        .with(|model| model.only(&[LINEARIZABLE.name]))
+        .long();
 }
 
 fn of_retries(suite: &mut Suite) {
@@ -121,7 +125,8 @@ fn of_retries(suite: &mut Suite) {
         // A replica breaks its promises, so a proposal is never obsolete.
         .with(|model| {
             obsolete::dropped_except(model, |message| matches!(message, Message::Propose { .. }))
-        });
+        })
+        .long();
     table
         .bug(
             "expired-session-accepted",
@@ -138,7 +143,8 @@ fn of_retries(suite: &mut Suite) {
             one_ballot(2, 1)
                 .client([Increment, Retry])
                 .client([Increment]),
-        );
+        )
+        .long();
     table
         .bug(
             "collected-session-accepted",
@@ -153,7 +159,8 @@ fn of_retries(suite: &mut Suite) {
         .breaks(
             LINEARIZABLE,
             sweeping().client([Increment, DeleteAsOtherClient, Retry, Get]),
-        );
+        )
+        .long();
 }
 
 fn of_recalls(suite: &mut Suite) {
@@ -165,7 +172,8 @@ fn of_recalls(suite: &mut Suite) {
         )
         .changes("expired_request_ids::on_recall")
         .after_step(|node| change_excerpts(node, |excerpt| *excerpt = Excerpt::default()))
-        .breaks(NEW, recalling());
+        .breaks(NEW, recalling())
+        .long();
     table
         .bug(
             "excerpt-hides-gap",
@@ -174,7 +182,8 @@ fn of_recalls(suite: &mut Suite) {
         .changes("super::expired_records::excerpt")
         .after_step(|node| change_excerpts(node, |excerpt| excerpt.after = 0))
         .breaks(ONCE, recalling())
-        .with(|model| model.only(&[ONCE.name]));
+        .with(|model| model.only(&[ONCE.name]))
+        .long();
 }
 
 /// Changes each answer to a recall that the node sends.

@@ -34,7 +34,8 @@ pub(super) fn add(suite: &mut Suite) {
                 *accepted = None;
             }
         })
-        .breaks(LINEARIZABLE, setter(3).client([get(), set_if_absent("B")]));
+        .breaks(LINEARIZABLE, setter(3).client([get(), set_if_absent("B")]))
+        .long();
     table
         .bug(
             "no-op-skips-propose",
@@ -56,7 +57,8 @@ pub(super) fn add(suite: &mut Suite) {
                     .take_if(|accepted| accepted.version.is_none());
             }
         })
-        .breaks(SETTLED, reader());
+        .breaks(SETTLED, reader())
+        .long();
     table
         .bug(
             "ignores-accepted-value",
@@ -68,7 +70,8 @@ pub(super) fn add(suite: &mut Suite) {
                 *accepted = None;
             }
         })
-        .breaks(LINEARIZABLE, setters());
+        .breaks(LINEARIZABLE, setters())
+        .long();
     table
         .bug(
             "accepts-lower-ballot",
@@ -88,7 +91,8 @@ pub(super) fn add(suite: &mut Suite) {
             obsolete::dropped_except(model, |message| {
                 matches!(message, Message::Prepare { .. } | Message::Propose { .. })
             })
-        });
+        })
+        .long();
 }
 
 /// If a transaction is about to propose no change, ends it at once and answers its client request.

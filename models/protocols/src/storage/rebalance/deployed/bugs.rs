@@ -70,7 +70,8 @@ fn of_answers(suite: &mut Suite) {
             })
         })
         .breaks(AS_ONE_MAP, INCREMENT.bounds())
-        .with(only_in(AS_ONE_MAP, INCREMENT));
+        .with(only_in(AS_ONE_MAP, INCREMENT))
+        .long();
     table
         .bug(
             "absent-taken-for-deleted",
@@ -95,7 +96,8 @@ fn of_answers(suite: &mut Suite) {
             }
         })
         .breaks(AS_ONE_MAP, OTHER_KEY.bounds())
-        .with(only_in(AS_ONE_MAP, OTHER_KEY));
+        .with(only_in(AS_ONE_MAP, OTHER_KEY))
+        .long();
     table
         .bug(
             "rejected-commit-counted",
@@ -113,7 +115,8 @@ fn of_answers(suite: &mut Suite) {
             }
         })
         .breaks(VISIBLE, LATE_COMMIT.bounds())
-        .with(only_in(VISIBLE, LATE_COMMIT));
+        .with(only_in(VISIBLE, LATE_COMMIT))
+        .long();
 }
 
 fn of_collections(suite: &mut Suite) {
@@ -137,7 +140,8 @@ fn of_collections(suite: &mut Suite) {
             }
         })
         .breaks(KEPT, hinted.bounds())
-        .with(only_in(KEPT, hinted));
+        .with(only_in(KEPT, hinted))
+        .long();
     table
         .bug(
             "old-entries-stored",
@@ -150,7 +154,8 @@ fn of_collections(suite: &mut Suite) {
             }
         })
         .breaks(KEPT, compared.bounds())
-        .with(only_in(KEPT, compared));
+        .with(only_in(KEPT, compared))
+        .long();
     table
         .bug(
             "collected-in-silence",
@@ -161,7 +166,8 @@ fn of_collections(suite: &mut Suite) {
             Handling::ignore_if(matches!(inner(message), Some(Swept { .. })))
         })
         .breaks(RESTS, compared.bounds())
-        .with(only_in(RESTS, compared));
+        .with(only_in(RESTS, compared))
+        .long();
     table
         .bug(
             "collected-value-read",
@@ -181,7 +187,8 @@ fn of_collections(suite: &mut Suite) {
             }
         })
         .breaks(KEPT, read.bounds())
-        .with(only_in(KEPT, read));
+        .with(only_in(KEPT, read))
+        .long();
 }
 
 fn of_orphans(suite: &mut Suite) {
@@ -196,7 +203,8 @@ fn of_orphans(suite: &mut Suite) {
         .changes("super::database::orphaned_proposals::finish_orphans")
         .on_timer(|_, timer| Handling::ignore_if(*timer == Timer::Database(Finish)))
         .breaks(FINISHED, orphan.bounds())
-        .with(only_in(FINISHED, orphan));
+        .with(only_in(FINISHED, orphan))
+        .long();
     table
         .bug(
             "only-own-orphans",
@@ -208,7 +216,8 @@ fn of_orphans(suite: &mut Suite) {
             undecided.retain(|_, ballot| ballot.writer == node.machine.database.me);
         })
         .breaks(FINISHED, orphan.bounds())
-        .with(only_in(FINISHED, orphan));
+        .with(only_in(FINISHED, orphan))
+        .long();
     table
         .bug(
             "turn-never-ends",
@@ -217,7 +226,8 @@ fn of_orphans(suite: &mut Suite) {
         .changes("super::database::turn_taking::expire_turn")
         .on_timer(|_, timer| Handling::ignore_if(matches!(timer, Timer::Database(Turn(_)))))
         .breaks(RESTS, crashing.bounds())
-        .with(only_in(RESTS, crashing));
+        .with(only_in(RESTS, crashing))
+        .long();
 }
 
 fn of_contention(suite: &mut Suite) {
@@ -232,7 +242,8 @@ fn of_contention(suite: &mut Suite) {
         // client (compare ScyllaDB's issue 25602).
         .on_input(|node, _| retain_proposals(node.state, |own, latest| own == latest))
         .breaks(AS_ONE_MAP, contention::proposed_twice())
-        .with(only(AS_ONE_MAP, contention::after_two_proposals));
+        .with(only(AS_ONE_MAP, contention::after_two_proposals))
+        .long();
     table
         .bug(
             "promises-kept",
@@ -247,7 +258,8 @@ fn of_contention(suite: &mut Suite) {
             Handling::Ignore
         })
         .breaks(RESTS, contention::superseded())
-        .with(only(RESTS, contention::after_giving_up));
+        .with(only(RESTS, contention::after_giving_up))
+        .long();
     table
         .bug(
             "open-proposal-collected",
@@ -261,7 +273,8 @@ fn of_contention(suite: &mut Suite) {
             fence_ignoring(node, from, message, |promise, upto| promise.promised < upto)
         })
         .breaks(RESTS, contention::superseded())
-        .with(only(RESTS, contention::after_giving_up));
+        .with(only(RESTS, contention::after_giving_up))
+        .long();
     table
         .bug(
             "collected-change-repeated",
@@ -274,7 +287,8 @@ fn of_contention(suite: &mut Suite) {
             retain_proposals(node.state, |own, _| Some(own) > swept);
         })
         .breaks(KEPT, contention::collected_change())
-        .with(only(KEPT, contention::after_the_delete));
+        .with(only(KEPT, contention::after_the_delete))
+        .long();
 }
 
 fn of_sizes(suite: &mut Suite) {
@@ -292,7 +306,8 @@ fn of_sizes(suite: &mut Suite) {
             }
         })
         .breaks(PROMPT, sizes::commands())
-        .with(only(PROMPT, sizes::prompt));
+        .with(only(PROMPT, sizes::prompt))
+        .long();
     table
         .bug("no-descent", "a comparison ends where a tree branches")
         .changes("super::database::anti_entropy::on_children")
@@ -302,7 +317,8 @@ fn of_sizes(suite: &mut Suite) {
             }
         })
         .breaks(CONVERGE, sizes::many_keys())
-        .with(only(CONVERGE, sizes::converging));
+        .with(only(CONVERGE, sizes::converging))
+        .long();
     table
         .bug("first-chunk-only", "a stream ends with its first chunk")
         .changes("streaming::on_chunk")
@@ -312,7 +328,8 @@ fn of_sizes(suite: &mut Suite) {
             }
         })
         .breaks(VISIBLE, sizes::streams())
-        .with(only(VISIBLE, sizes::prompt));
+        .with(only(VISIBLE, sizes::prompt))
+        .long();
 }
 
 fn of_lasting_faults(suite: &mut Suite) {
@@ -329,7 +346,8 @@ fn of_lasting_faults(suite: &mut Suite) {
                 if !pending.contains_key(&operation.number)))
         })
         .breaks(HINTS_FREED, members_down::missed_write())
-        .with(only(HINTS_FREED, members_down::leaving));
+        .with(only(HINTS_FREED, members_down::leaving))
+        .long();
     table
         .bug(
             "silence-ignored",
@@ -338,7 +356,8 @@ fn of_lasting_faults(suite: &mut Suite) {
         .changes("steps::propose")
         .on_input(|node, _| node.state.volatile.missed_polls = Map::new())
         .breaks(LACKING, members_down::missed_write())
-        .with(only(LACKING, members_down::joining));
+        .with(only(LACKING, members_down::joining))
+        .long();
     table
         .bug(
             "writes-wait-for-all",
@@ -351,7 +370,8 @@ fn of_lasting_faults(suite: &mut Suite) {
             }
         })
         .breaks(SERVES_WHILE_PARTITION, partitions::writes())
-        .with(only(SERVES_WHILE_PARTITION, partitions::serving_writes));
+        .with(only(SERVES_WHILE_PARTITION, partitions::serving_writes))
+        .long();
     table
         .bug(
             "first-replica-collects",
@@ -363,7 +383,8 @@ fn of_lasting_faults(suite: &mut Suite) {
             Handling::ignore_if(*timer == Timer::Database(Collect) && !is_first)
         })
         .breaks(CLEANS_UP, partitions::transactions())
-        .with(only(CLEANS_UP, partitions::cleaning_up));
+        .with(only(CLEANS_UP, partitions::cleaning_up))
+        .long();
     table
         .bug(
             "first-member-answers-polls",
@@ -375,7 +396,8 @@ fn of_lasting_faults(suite: &mut Suite) {
             Handling::ignore_if(matches!(message, Message::Poll { .. }) && !is_first)
         })
         .breaks(CHANGE_ENDS, partitions::joining())
-        .with(only(CHANGE_ENDS, partitions::ending_changes));
+        .with(only(CHANGE_ENDS, partitions::ending_changes))
+        .long();
 }
 
 /// The message between databases that this one carries, if any.

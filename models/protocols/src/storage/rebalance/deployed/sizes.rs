@@ -236,7 +236,8 @@ pub(super) fn add(suite: &mut Suite) {
                 durable.database.table.cells.is_empty()
             })
         })
-        .by_subsumption();
+        .by_subsumption()
+        .long();
     table
         .holds("deployed-streams", streams())
         .about("the spare streams in chunks from two members")

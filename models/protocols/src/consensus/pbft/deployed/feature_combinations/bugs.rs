@@ -53,7 +53,8 @@ fn of_requests(suite: &mut Suite) {
                 replica.pending_max = usize::MAX;
             })
         })
-        .breaks(MEMORY, row(N2, &[Ordering], Flood).bounds());
+        .breaks(MEMORY, row(N2, &[Ordering], Flood).bounds())
+        .long();
     table
         .bug(
             "old-serial-unanswered",
@@ -68,7 +69,8 @@ fn of_requests(suite: &mut Suite) {
             let serial = request.value.request_id.serial;
             Handling::ignore_if(last.is_some_and(|last| serial < last.serial))
         })
-        .breaks(EXECUTED, row(N2, &[Tokens], Loss).bounds());
+        .breaks(EXECUTED, row(N2, &[Tokens], Loss).bounds())
+        .long();
 }
 
 fn of_timeouts(suite: &mut Suite) {
@@ -92,7 +94,8 @@ fn of_timeouts(suite: &mut Suite) {
                 node.out.set_timer(Timer::Suspect { failed_views });
             }
         })
-        .breaks(SERVES_WHILE_PARTITION, partitioned(N0, &[Ordering]));
+        .breaks(SERVES_WHILE_PARTITION, partitioned(N0, &[Ordering]))
+        .long();
     table
         .bug(
             "idle-timeout-stays",
@@ -100,7 +103,8 @@ fn of_timeouts(suite: &mut Suite) {
         )
         .changes("timers::shorten_timeout_if_idle")
         .set(|replica| replica.timeout_reset = TimeoutReset::AfterExecution)
-        .breaks(TIMEOUTS_SHRINK, partitioned(N1, &[ViewChange]));
+        .breaks(TIMEOUTS_SHRINK, partitioned(N1, &[ViewChange]))
+        .long();
 }
 
 fn of_long_messages(suite: &mut Suite) {
@@ -117,7 +121,8 @@ fn of_long_messages(suite: &mut Suite) {
                 replica.flight_bytes_max = usize::MAX;
             })
         })
-        .breaks(SPARES_LINKS, busy_primary.bounds());
+        .breaks(SPARES_LINKS, busy_primary.bounds())
+        .long();
     table
         .bug(
             "long-messages-repeated",
@@ -129,7 +134,8 @@ fn of_long_messages(suite: &mut Suite) {
                 replica.short_bytes_max = usize::MAX;
             })
         })
-        .breaks(SPARES_LINKS, busy_primary.bounds());
+        .breaks(SPARES_LINKS, busy_primary.bounds())
+        .long();
     table
         .bug(
             "transfer-restarts",
@@ -141,5 +147,6 @@ fn of_long_messages(suite: &mut Suite) {
                 node.state.volatile.loans = Map::default();
             }
         })
-        .breaks(OUTLASTS, row(N2, &[Checkpoint, Transfer], Loss).bounds());
+        .breaks(OUTLASTS, row(N2, &[Checkpoint, Transfer], Loss).bounds())
+        .long();
 }

@@ -49,75 +49,81 @@ pub(in super::super) const LATE_COMMIT: Row = row(
 );
 
 #[rustfmt::skip]
-const ROWS: &[(&str, Row)] = &[
+const ROWS: &[(&str, bool, Row)] = &[
     // Plain reads and writes.
-    ("plain", row(&[ReadRepair, Crash], &[])),
-    ("repairs", row(&[ReadRepair, Hint, AntiEntropy, Crash], &[FixedRoles])),
-    ("outsider-repairs", row(&[ReadRepair, Hint, Outsider], &[FixedRoles])),
+    ("plain", LONG, row(&[ReadRepair, Crash], &[])),
+    ("repairs", LONG, row(&[ReadRepair, Hint, AntiEntropy, Crash], &[FixedRoles])),
+    ("outsider-repairs", LONG, row(&[ReadRepair, Hint, Outsider], &[FixedRoles])),
 
     // Transactions.
-    ("orphan", row(
+    ("orphan", LONG, row(
         &[Transaction, Outsider, Crash, AntiEntropy],
         &[FixedRoles, Crashing(3), Comparing(2)],
     )),
-    ("competition", row(&[Transaction, RequestId], &[FixedRoles, NoBallots(2)])),
-    ("retry-and-repairs", row(
+    ("competition", LONG, row(&[Transaction, RequestId], &[FixedRoles, NoBallots(2)])),
+    ("retry-and-repairs", LONG, row(
         &[RequestId, AntiEntropy, Crash],
         &[FixedRoles, NoBallots(2), Comparing(2)],
     )),
-    ("shared-retry", row(&[SharedBallot, RequestId], &[FixedRoles, NoBallots(2)])),
-    ("shared-orphan", row(
+    ("shared-retry", LONG, row(&[SharedBallot, RequestId], &[FixedRoles, NoBallots(2)])),
+    ("shared-orphan", QUICK, row(
         &[SharedBallot, Transaction, Outsider, AntiEntropy],
         &[FixedRoles, Gathered, NoBallots(2), Comparing(2)],
     )),
-    ("shared-crash", row(
+    ("shared-crash", LONG, row(
         &[SharedBallot, Transaction, Crash],
         &[FixedRoles, Gathered, NoBallots(2), Crashing(1)],
     )),
 
     // Collections.
-    ("collected-increment", INCREMENT),
-    ("collected-other-key", OTHER_KEY),
-    ("late-commit", LATE_COMMIT),
-    ("collected-delete", row(&[ReadRepair, Collection(Called)], &[FixedRoles])),
-    ("collected-transaction", row(&[Transaction, Collection(Called)], &[FixedRoles])),
-    ("collected-sharing", row(
+    ("collected-increment", QUICK, INCREMENT),
+    ("collected-other-key", QUICK, OTHER_KEY),
+    ("late-commit", QUICK, LATE_COMMIT),
+    ("collected-delete", LONG, row(&[ReadRepair, Collection(Called)], &[FixedRoles])),
+    ("collected-transaction", LONG, row(&[Transaction, Collection(Called)], &[FixedRoles])),
+    ("collected-sharing", LONG, row(
         &[SharedBallot, Transaction, Collection(Earlier)],
         &[FixedRoles, Gathered, NoBallots(2)],
     )),
-    ("collected-read", row(
+    ("collected-read", QUICK, row(
         &[ReadRepair, Collection(Earlier), Outsider],
         &[FixedRoles, NoWrite],
     )),
-    ("collected-repairs", row(
+    ("collected-repairs", LONG, row(
         &[ReadRepair, Collection(Earlier), Hint, AntiEntropy, Crash],
         &[FixedRoles, NoWrite],
     )),
 
     // Changes of the ring.
-    ("join-write", row(&[RingChange, ReadRepair], &[FixedRoles, Unswitched])),
-    ("join-read", row(&[RingChange, ReadRepair], &[FixedRoles, NoWrite])),
-    ("join-repairs", row(
+    ("join-write", LONG, row(&[RingChange, ReadRepair], &[FixedRoles, Unswitched])),
+    ("join-read", LONG, row(&[RingChange, ReadRepair], &[FixedRoles, NoWrite])),
+    ("join-repairs", LONG, row(
         &[RingChange, ReadRepair, Hint, AntiEntropy],
         &[FixedRoles, NoWrite, Unsettled],
     )),
-    ("join-crash", row(
+    ("join-crash", LONG, row(
         &[RingChange, ReadRepair, Outsider, Crash],
         &[FixedRoles, NoWrite, Crashing(3)],
     )),
-    ("join-transaction", row(&[RingChange, Transaction], &[FixedRoles, NoBallots(2), Unsettled])),
-    ("join-sharing", row(
+    ("join-transaction", LONG, row(
+        &[RingChange, Transaction],
+        &[FixedRoles, NoBallots(2), Unsettled],
+    )),
+    ("join-sharing", LONG, row(
         &[RingChange, SharedBallot, Transaction],
         &[FixedRoles, Gathered, NoBallots(2), Unswitched],
     )),
-    ("join-retry", row(&[RingChange, RequestId], &[FixedRoles, NoBallots(2), Unswitched])),
+    ("join-retry", LONG, row(&[RingChange, RequestId], &[FixedRoles, NoBallots(2), Unswitched])),
 
     // Other replication factors.
-    ("four-replicas", row(&[Factor(4), ReadRepair, Outsider], &[FixedRoles])),
-    ("two-replicas-competition", row(&[Factor(2), Transaction, RequestId], &[FixedRoles])),
-    ("two-replicas-sharing", row(&[Factor(2), SharedBallot, Transaction], &[FixedRoles])),
-    ("two-replicas-join", row(&[Factor(2), RingChange, ReadRepair], &[FixedRoles, NoWrite])),
-    ("two-replicas-repairs", row(
+    ("four-replicas", LONG, row(&[Factor(4), ReadRepair, Outsider], &[FixedRoles])),
+    ("two-replicas-competition", LONG, row(&[Factor(2), Transaction, RequestId], &[FixedRoles])),
+    ("two-replicas-sharing", LONG, row(&[Factor(2), SharedBallot, Transaction], &[FixedRoles])),
+    ("two-replicas-join", LONG, row(
+        &[Factor(2), RingChange, ReadRepair],
+        &[FixedRoles, NoWrite],
+    )),
+    ("two-replicas-repairs", QUICK, row(
         &[Factor(2), ReadRepair, Collection(Earlier), Hint, AntiEntropy, Crash],
         &[NoWrite],
     )),
@@ -125,7 +131,7 @@ const ROWS: &[(&str, Row)] = &[
 
 pub(in super::super) fn add(suite: &mut Suite) {
     let mut table = suite.table(model).about(ABOUT);
-    for &(name, row) in ROWS {
+    for &(name, is_long, row) in ROWS {
         let nouns: Vec<&str> = row.features.iter().map(|feature| feature.noun()).collect();
         table
             .holds(format!("deployed-{name}").leak(), row.bounds())
@@ -139,7 +145,8 @@ pub(in super::super) fn add(suite: &mut Suite) {
                 }
                 row.complete(model)
             })
-            .by_subsumption();
+            .by_subsumption()
+            .long_if(is_long);
     }
     suite.soundness_checks.push(coverage());
 }
@@ -151,7 +158,7 @@ fn coverage() -> SoundnessCheck {
     SoundnessCheck::new("each pair of features shares a deployed model", || {
         let all = row(&Feature::ALL, &[]);
         for pair in all.pairs() {
-            let has_both = |(_, row): &(&str, Row)| {
+            let has_both = |(_, _, row): &(&str, bool, Row)| {
                 let has = |one: &Feature| {
                     row.features
                         .iter()

@@ -1,4 +1,4 @@
-//! The random runs of `cargo test` make every kind of client request, and reach every limit.
+//! The random runs of these tests make every kind of client request, and reach every limit.
 //!
 //! A property judges only the code that runs. So these tests repeat the runs of `simulated.rs` and
 //! `simulated_models.rs`, until they have met all of this:

@@ -139,7 +139,7 @@ first_seeds! {
     replicated: 8,
 }
 
-/// The runs of `cargo test`: each model at each size that it can have. No two take the same seeds,
+/// The runs of the quick tests: each model at each size that it can have. No two take the same seeds,
 /// since many models are alike once their bounds are lifted.
 pub(crate) fn first_runs(protocol: &Suite) -> Vec<(&Check, Sampling)> {
     let count = seeds_per_model(protocol);
