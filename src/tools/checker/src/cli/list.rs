@@ -150,7 +150,7 @@ fn properties(protocol: &Suite) -> [(&'static str, BTreeMap<&'static str, Listed
     [("Safety", safety), ("Liveness", liveness)]
 }
 
-/// Prints the names of a protocol's properties, models and seeded bugs.
+/// Prints the names of a protocol's properties, and of its smaller models and seeded bugs.
 fn print_names(protocol: &Suite) {
     outln!();
     let print_list = |title: &str, names: Vec<String>| {
@@ -163,14 +163,15 @@ fn print_names(protocol: &Suite) {
         print_list(&format!("{kind}: "), names.collect());
     }
     let is_large = |check: &&Check| check.is_long || check.depth == Depth::Deep;
-    let (large, small): (Vec<&Check>, _) = protocol.models.iter().partition(is_large);
-    let mut models: Vec<String> = small.into_iter().map(Check::name).collect();
-    models.extend((!large.is_empty()).then(|| format!("and {} larger ones", large.len())));
-    print_list("Models: ", models);
-    print_list(
-        "Seeded bugs: ",
-        protocol.bugs.iter().map(bug_name).collect(),
-    );
+    for (title, checks) in [
+        ("Models: ", &protocol.models),
+        ("Seeded bugs: ", &protocol.bugs),
+    ] {
+        let (large, small): (Vec<&Check>, _) = checks.iter().partition(is_large);
+        let mut names: Vec<String> = small.into_iter().map(Check::name).collect();
+        names.extend((!large.is_empty()).then(|| format!("and {} larger ones", large.len())));
+        print_list(title, names);
+    }
 }
 
 fn property_table(protocol: &Suite) -> String {
