@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use quorate_machine::NodeId;
 use quorate_machine::encoding::Unencodable;
 
-use crate::FORMAT_VERSION;
+use crate::{FORMAT_VERSION, FORMAT_VERSION_MIN};
 
 /// The advice for a journal that is missing, incomplete or damaged.
 const RESTORE: &str = "put the original files back. If they are lost, do not run a node under \
@@ -51,7 +51,7 @@ pub enum Problem {
     OtherProtocol(String),
     /// The journal was written with other members or quorum sizes.
     OtherParameters,
-    /// The file is damaged.
+    /// The file is damaged, or is of another moment than the rest of the directory.
     Damaged {
         /// The offset of the damage.
         offset: usize,
@@ -134,13 +134,13 @@ impl fmt::Display for JournalError {
             Problem::NotAJournal => write!(f, "{path} is not a quorate journal: {OWN_DIRECTORY}"),
             Problem::OlderFormat(version) => write!(
                 f,
-                "the journal {path} has the old format {version}, and this program reads only \
-                 format {FORMAT_VERSION}: run the older program that wrote it, or bootstrap a \
+                "the journal {path} has the old format {version}, and this program reads none before \
+                 format {FORMAT_VERSION_MIN}: run the older program that wrote it, or bootstrap a \
                  new cluster in empty directories"
             ),
             Problem::NewerFormat(version) => write!(
                 f,
-                "the journal {path} has format {version}, and this program reads only format \
+                "the journal {path} has format {version}, and this program reads none after format \
                  {FORMAT_VERSION}: run the newer program that wrote it"
             ),
             Problem::OtherCluster(cluster) => write!(
@@ -163,8 +163,9 @@ impl fmt::Display for JournalError {
             ),
             Problem::Damaged { offset, how } => write!(
                 f,
-                "the journal {path} is damaged at byte {offset} ({how}) and was left as it is: \
-                 {RESTORE}"
+                "the journal {path} is damaged at byte {offset} ({how}) and was left as it is. If \
+                 you have copied a backup over the directory, remove the directory first, and \
+                 copy again. Otherwise {RESTORE}"
             ),
             Problem::Undecodable(why) => write!(
                 f,

@@ -20,7 +20,9 @@
 //! | up to 7 | zeros, to a multiple of 8 |
 //!
 //! The first value of a snapshot is the default state, and so is commit 1 of a new journal. All
-//! other values are changes. A snapshot ends with a record that has no values.
+//! other values are changes or notes. A note has the bytes `c1 c1`, with which no encoding begins,
+//! the length of its key in one byte, the key, and its content. A snapshot ends with a record that
+//! has no values. Version 6 of the format has no notes, and is otherwise the same.
 //!
 //! Numbers are little-endian. A segment is filled with zeros ahead of its last record, because
 //! overwriting a file flushes several times faster than growing it. After long records the zeros
@@ -54,9 +56,18 @@
 //! closed gets a file `closed.N`, which is only a header. Its number of commits stays a lower bound
 //! when the journal is continued, and a journal with fewer is refused.
 //!
+//! # Copied over
+//!
+//! If an older copy of the directory is unpacked over it, the later files stay. But the copy's last
+//! segment still ends in zeros, which no segment with a successor does for long: nothing of the
+//! successor is acknowledged before they are trimmed. So if such a segment is followed by at most
+//! one record, that record is dropped, and if it is followed by more, the journal is refused. A
+//! successor of version 6 is accepted, since its writer left the zeros there after a crash.
+//!
 //! Files are written under another name, flushed and renamed, so no snapshot and no header is ever
 //! torn.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 
@@ -64,7 +75,7 @@ use quorate_machine::NodeId;
 
 use crate::block_reader::{BlockReader, blocks};
 use crate::error::damaged;
-use crate::{FORMAT_VERSION, Identity, Problem};
+use crate::{FORMAT_VERSION, FORMAT_VERSION_MIN, Identity, Problem};
 
 const MAGIC: [u8; 8] = *b"quorate\n";
 /// An upper bound of the length of a file's header, in bytes.
@@ -75,6 +86,29 @@ pub(crate) const WORD_BYTES: usize = 8;
 const SECTOR_BYTES: usize = 512;
 /// The length of the prefix of a value.
 const LENGTH_BYTES: usize = 4;
+const NOTE_PREFIX: [u8; 2] = [0xc1, 0xc1];
+
+/// The content of each note, by its key.
+pub(crate) type Notes = BTreeMap<Vec<u8>, Vec<u8>>;
+
+pub(crate) fn encode_note(key: &[u8], content: &[u8]) -> Vec<u8> {
+    let length = u8::try_from(key.len()).expect("the key of a note has at most 255 bytes");
+    [&NOTE_PREFIX[..], &[length], key, content].concat()
+}
+
+/// The key and the content of a value that is a note.
+pub(crate) fn as_note(value: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (length, rest) = value.strip_prefix(&NOTE_PREFIX)?.split_first()?;
+    rest.split_at_checked(usize::from(*length))
+}
+
+/// The facts in the header of a file.
+pub(crate) struct Header {
+    pub(crate) length: usize,
+    pub(crate) version: u32,
+    /// The number of the last commit before the file.
+    pub(crate) records_before: u64,
+}
 
 fn protocol_name(identity: &Identity) -> &[u8] {
     &identity.protocol.as_bytes()[..identity.protocol.len().min(255)]
@@ -97,8 +131,7 @@ pub(crate) fn encode_header(identity: &Identity, commits: u64) -> Vec<u8> {
     header
 }
 
-/// Checks a header. Returns its length, and the number of the last commit before the file.
-pub(crate) fn check_header(bytes: &[u8], identity: &Identity) -> Result<(usize, u64), Problem> {
+pub(crate) fn check_header(bytes: &[u8], identity: &Identity) -> Result<Header, Problem> {
     let mut rest = bytes;
     let damaged = |how| damaged(0, how);
     let short = || damaged("it ends in its header");
@@ -111,7 +144,7 @@ pub(crate) fn check_header(bytes: &[u8], identity: &Identity) -> Result<(usize, 
     if version > FORMAT_VERSION {
         return Err(Problem::NewerFormat(version));
     }
-    if version < FORMAT_VERSION {
+    if version < FORMAT_VERSION_MIN {
         return Err(Problem::OlderFormat(version));
     }
     let cluster = u64::from_le_bytes(take(&mut rest).ok_or_else(short)?);
@@ -139,7 +172,11 @@ pub(crate) fn check_header(bytes: &[u8], identity: &Identity) -> Result<(usize, 
     if digest != identity.parameters_digest {
         return Err(Problem::OtherParameters);
     }
-    Ok((bytes.len() - rest.len(), commits))
+    Ok(Header {
+        length: bytes.len() - rest.len(),
+        version,
+        records_before: commits,
+    })
 }
 
 /// A record that is being built. After `seal`, it must be cleared before it is used again.
@@ -394,6 +431,12 @@ fn read_record(file: &mut BlockReader<'_>, offset: usize) -> io::Result<Result<R
 /// The length of a record with `length` bytes of values.
 fn record_bytes(length: usize) -> usize {
     length.saturating_add(RECORD_HEADER_BYTES + WORD_BYTES - 1) / WORD_BYTES * WORD_BYTES
+}
+
+/// True if a segment ends in zeros, as the last one does.
+pub(crate) fn is_untrimmed(file: &mut BlockReader<'_>) -> io::Result<bool> {
+    let last_word = file.read(file.length().saturating_sub(WORD_BYTES), WORD_BYTES)?;
+    Ok(last_word == [0; WORD_BYTES])
 }
 
 /// The length of a file up to its last byte that is not zero.

@@ -52,6 +52,14 @@
 //! A commit fails if the files were moved, removed or replaced while the journal is open, because
 //! the next start would not find it.
 //!
+//! A directory is of one moment. If an older copy was written over it, so that files of both are
+//! left, recovery gives the state of that copy, or refuses the journal.
+//!
+//! # Notes
+//!
+//! The host of a machine can keep a few [notes](Journal::set_note) of its own beside the state, in
+//! the same commits. So no restore can bring back the one without the other.
+//!
 //! # Edited types
 //!
 //! Changes are stored [by name](quorate_machine::encoding), so the next release of a program may
@@ -99,8 +107,9 @@ use recovery::Stored;
 use snapshot::WholeState;
 use writer::Writer;
 
-/// The version of the layout of the files. No other version is read.
-const FORMAT_VERSION: u32 = 6;
+/// The version of the layout of the files that are written, and the oldest one that is read.
+const FORMAT_VERSION: u32 = 7;
+const FORMAT_VERSION_MIN: u32 = 6;
 
 /// The owner of a journal. A journal is refused unless all four labels match.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -199,6 +208,17 @@ impl<D: Durable> Journal<D> {
         let mut encoded = changes.iter().map(|change| codec.encode(change));
         let whole = || can_compact.then(|| whole_state(state.clone(), codec));
         self.writer.commit(&mut encoded, &whole)
+    }
+
+    /// Adds a note to the next commit, which is then written even if it has no changes. The note
+    /// replaces any other with this key, which has at most 255 bytes.
+    pub fn set_note(&mut self, key: &[u8], value: Vec<u8>) {
+        self.writer.set_note(key, value);
+    }
+
+    /// The value of each note.
+    pub fn notes(&self) -> impl Iterator<Item = &[u8]> {
+        self.writer.notes()
     }
 
     /// Checks that the journal's files are still in their place, as each flush does.

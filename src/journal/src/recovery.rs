@@ -6,9 +6,12 @@ use quorate_machine::encoding::{Spellings, Undecodable};
 
 use crate::block_reader::{BlockReader, blocks};
 use crate::error::{catch_panic, damaged};
-use crate::format::{HEADER_BYTES_MAX, WORD_BYTES, check_header, read_segment, read_snapshot};
+use crate::format::{
+    HEADER_BYTES_MAX, Header, Notes, WORD_BYTES, as_note, check_header, is_untrimmed, read_segment,
+    read_snapshot,
+};
 use crate::storage::remove_before;
-use crate::{FileName, Identity, JournalError, Problem, Storage};
+use crate::{FORMAT_VERSION, FileName, Identity, JournalError, Problem, Storage};
 
 /// An encoded value of a journal.
 #[derive(Clone, Copy)]
@@ -49,7 +52,17 @@ pub(crate) struct Recovered {
     /// The number of the last record when the journal was last closed, or 0.
     closed_at: u64,
     pub(crate) spellings: Spellings,
+    pub(crate) notes: Notes,
+    /// True if the next commit must begin a new segment, since the last one has an older format, or
+    /// has a successor that is dropped.
+    pub(crate) needs_new_segment: bool,
+    /// The segments before the last that a writer of format 6 has left with their zeros.
+    untrimmed: Vec<Segment>,
+    /// True if a segment has been dropped.
+    has_dropped: bool,
 }
+
+const OLDER_COPY: &str = "the directory has files of two different moments";
 
 /// Applies all that the files `names` hold. No file is changed until all of them are accepted.
 pub(crate) fn recover(
@@ -68,6 +81,17 @@ pub(crate) fn recover(
         .iter()
         .filter(|name| matches!(name, FileName::Closed(_)));
 
+    for covered in names.iter().filter_map(|name| name.segment()) {
+        let name = FileName::Segment(covered);
+        let check = || match is_untrimmed(&mut open(storage, name)?) {
+            Ok(false) => Ok(()),
+            Ok(true) => Err(damaged(0, OLDER_COPY)),
+            Err(error) => Err(Problem::Unusable(error)),
+        };
+        if covered < first {
+            check().map_err(|problem| problem.at(&name.path_in(storage)))?;
+        }
+    }
     let mut replay = |spellings| {
         let mut recovered = Recovered {
             spellings,
@@ -85,16 +109,31 @@ pub(crate) fn recover(
     if recovered.spellings.has_outdated_keys() {
         recovered = replay(recovered.spellings)?;
     }
-    let path = FileName::Segment(last).path_in(storage);
+    let path = FileName::Segment(recovered.segment.number).path_in(storage);
     recovered.check_end().map_err(|problem| problem.at(&path))?;
 
     // The snapshot must be durable before the files that it covers are removed.
     storage
         .take_over()
         .and_then(|()| recovered.write_end_again(storage))
+        .and_then(|()| {
+            let mut untrimmed = recovered.untrimmed.iter();
+            untrimmed.try_for_each(|old| storage.trim(FileName::Segment(old.number), old.end))
+        })
         .and_then(|()| remove_before(storage, first))
         .map_err(|error| Problem::Unwritable(error).at(&path))?;
     Ok(recovered)
+}
+
+fn open(storage: &dyn Storage, name: FileName) -> Result<BlockReader<'_>, Problem> {
+    let file = storage.read(name).and_then(BlockReader::new);
+    file.map_err(|error| {
+        if error.kind() == ErrorKind::NotFound {
+            Problem::MissingFile
+        } else {
+            Problem::Unusable(error)
+        }
+    })
 }
 
 impl Recovered {
@@ -106,22 +145,38 @@ impl Recovered {
         identity: &Identity,
         apply: Apply<'_>,
     ) -> Result<(), Problem> {
-        let mut file = storage
-            .read(name)
-            .and_then(BlockReader::new)
-            .map_err(|error| {
-                if error.kind() == ErrorKind::NotFound {
-                    Problem::MissingFile
-                } else {
-                    Problem::Unusable(error)
-                }
-            })?;
+        let mut file = open(storage, name)?;
         let header = file.read(0, HEADER_BYTES_MAX).map_err(Problem::Unusable)?;
-        let (header_bytes, records_before) = check_header(header, identity)?;
+        let Header {
+            length: header_bytes,
+            version,
+            records_before,
+        } = check_header(header, identity)?;
         if self.torn_bytes > 0 {
             return Err(damaged(0, "the segment before it ends in a torn record"));
         }
+        if name.segment().is_some() && records_before != self.last_record {
+            return Err(damaged(0, "commits are missing before it"));
+        }
+        // The segment before this one still has its zeros: see "Copied over" in `format.rs`.
+        if self.segment.length > self.segment.end {
+            if version < FORMAT_VERSION && !self.has_dropped {
+                self.untrimmed.push(self.segment);
+            } else {
+                let read = read_segment(&mut file, header_bytes, records_before, &mut |_| Ok(()))?;
+                if self.has_dropped || read.last_record > records_before + 1 {
+                    return Err(damaged(0, OLDER_COPY));
+                }
+                self.has_dropped = true;
+                self.needs_new_segment = true;
+                return Ok(());
+            }
+        }
         let mut take = |value: &[u8]| {
+            if let Some((key, content)) = as_note(value) {
+                self.notes.insert(key.into(), content.into());
+                return Ok(());
+            }
             let stored = if self.default.is_none() {
                 self.default = Some(value.into());
                 Stored::Default(value)
@@ -143,9 +198,7 @@ impl Recovered {
                 self.snapshot_bytes = file.length() as u64;
             }
             FileName::Segment(number) => {
-                if records_before != self.last_record {
-                    return Err(damaged(0, "commits are missing before it"));
-                }
+                self.needs_new_segment = version < FORMAT_VERSION;
                 self.last_bytes = Vec::new();
                 let read = read_segment(&mut file, header_bytes, records_before, &mut take)?;
                 self.last_record = read.last_record;

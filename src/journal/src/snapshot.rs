@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use crate::error::catch_panic;
-use crate::format::RecordBuffer;
+use crate::format::{Notes, RecordBuffer, encode_note};
 use crate::storage::remove_before;
 use crate::{FileName, Fill, Problem, Storage};
 
@@ -22,6 +22,7 @@ pub(crate) struct Snapshot {
     pub(crate) number: u64,
     pub(crate) header: Vec<u8>,
     pub(crate) state: WholeState,
+    pub(crate) notes: Notes,
 }
 
 impl Snapshot {
@@ -36,7 +37,7 @@ impl Snapshot {
         let mut filled = Ok(0);
         let fill: Fill<'_> = Box::new(|file| {
             // A panic in the user's code is caught here, so that the storage can clean up.
-            filled = catch_panic(|| write_content(file, &self.header, self.state))
+            filled = catch_panic(|| write_content(file, &self.header, self.state, &self.notes))
                 .unwrap_or_else(|panic| Err(Problem::Unencodable(panic)));
             match filled {
                 Ok(_) => Ok(()),
@@ -52,7 +53,12 @@ impl Snapshot {
     }
 }
 
-fn write_content(file: &mut dyn Write, header: &[u8], state: WholeState) -> Result<u64, Problem> {
+fn write_content(
+    file: &mut dyn Write,
+    header: &[u8],
+    state: WholeState,
+    notes: &Notes,
+) -> Result<u64, Problem> {
     file.write_all(header).map_err(Problem::Unwritable)?;
     let mut end = header.len() as u64;
     let mut number = 0;
@@ -71,6 +77,9 @@ fn write_content(file: &mut dyn Write, header: &[u8], state: WholeState) -> Resu
         }
         record.push(&value)
     })?;
+    for (key, content) in notes {
+        record.push(&encode_note(key, content))?;
+    }
     write(&mut record)?;
     // An empty record shows that the snapshot is complete.
     write(&mut record)?;

@@ -158,15 +158,12 @@ pub trait Storage: Send + Sync {
     ///
     /// The journal calls this once the next segment exists. The newest segment always ends in
     /// preallocated zeros. So if the last segment that recovery finds has no such zeros, data was
-    /// lost, and recovery refuses the journal. A storage that cannot lose a single file may keep
-    /// the default, which does nothing.
+    /// lost, and recovery refuses the journal. If an earlier one has them, it is of an older copy.
     ///
     /// # Errors
     ///
     /// If the new length may not be durable.
-    fn trim(&mut self, _name: FileName, _length: u64) -> io::Result<()> {
-        Ok(())
-    }
+    fn trim(&mut self, name: FileName, length: u64) -> io::Result<()>;
 
     /// Removes a file, which may reappear after a crash.
     ///

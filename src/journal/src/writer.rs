@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use quorate_machine::encoding::Unencodable;
 
-use crate::format::{RecordBuffer, WORD_BYTES, encode_header};
+use crate::format::{Notes, RecordBuffer, WORD_BYTES, encode_header, encode_note};
 use crate::recovery::{Apply, Segment, recover};
 use crate::snapshot::{Snapshot, WholeState};
 use crate::storage::write_zeros;
@@ -44,6 +44,9 @@ pub(crate) struct Writer {
     /// True if the next commit writes the whole state anew, as it must if the journal has another
     /// default than this program, or other names for a map's keys.
     is_outdated: bool,
+    /// True if the next record must begin a new segment.
+    needs_new_segment: bool,
+    notes: Notes,
     has_failed: bool,
     /// The length of the earlier segments that no snapshot covers.
     earlier_bytes: u64,
@@ -79,6 +82,8 @@ impl Writer {
             last_record: 0,
             record: RecordBuffer::new(),
             is_outdated: false,
+            needs_new_segment: false,
+            notes: Notes::new(),
             has_failed: false,
             earlier_bytes: 0,
             snapshot_bytes: 0,
@@ -101,6 +106,8 @@ impl Writer {
                 writer.last_record = recovered.last_record;
                 writer.is_outdated =
                     recovered.default != Some(default) || recovered.spellings.has_outdated_keys();
+                writer.needs_new_segment = recovered.needs_new_segment;
+                writer.notes = recovered.notes;
                 writer.earlier_bytes = recovered.earlier_bytes;
                 writer.snapshot_bytes = recovered.snapshot_bytes;
             }
@@ -116,6 +123,16 @@ impl Writer {
     /// The path of the segment that is being written.
     pub(crate) fn path(&self) -> PathBuf {
         FileName::Segment(self.segment.number).path_in(&*self.storage)
+    }
+
+    pub(crate) fn set_note(&mut self, key: &[u8], content: Vec<u8>) {
+        // A note that no record can hold fails the next commit.
+        self.has_failed |= self.record.push(&encode_note(key, &content)).is_err();
+        self.notes.insert(key.into(), content);
+    }
+
+    pub(crate) fn notes(&self) -> impl Iterator<Item = &[u8]> {
+        self.notes.values().map(Vec::as_slice)
     }
 
     pub(crate) fn set_growth(&mut self, bytes: u64) {
@@ -236,7 +253,7 @@ impl Writer {
 
     fn write_record(&mut self) -> io::Result<()> {
         let length = self.record.length();
-        if length <= APPENDED_BYTES_MAX {
+        if length <= APPENDED_BYTES_MAX && !self.needs_new_segment {
             return self.append();
         }
         // A record this long is mostly a state that the node has received. A snapshot right now
@@ -287,6 +304,7 @@ impl Writer {
             let name = FileName::Segment(previous.number);
             self.storage.trim(name, previous.end)?;
         }
+        self.needs_new_segment = false;
         self.earlier_bytes += previous.end;
         self.segment = Segment {
             number,
@@ -309,6 +327,7 @@ impl Writer {
             number: self.segment.number,
             header: encode_header(&self.identity, self.last_record),
             state,
+            notes: self.notes.clone(),
         })
     }
 

@@ -257,6 +257,9 @@ impl Storage for Files {
     fn create(&mut self, _: FileName, _: Fill<'_>) -> io::Result<()> {
         unreachable!("recovery creates nothing")
     }
+    fn trim(&mut self, _: FileName, _: u64) -> io::Result<()> {
+        unreachable!("the only segment has no successor")
+    }
     fn remove(&mut self, _: FileName) -> io::Result<()> {
         unreachable!("the only segment stays")
     }

@@ -158,6 +158,8 @@ fn every_flipped_byte_of_any_record_is_refused() {
             let problem = damaged.refusal::<Notes>().problem;
             let is_expected = match offset {
                 0..8 => matches!(problem, Problem::NotAJournal),
+                // Version 6 is read too, so for it the checksum decides.
+                8 if flip == 1 => damaged.damage() == 0,
                 8..12 => matches!(problem, Problem::NewerFormat(_) | Problem::OlderFormat(_)),
                 _ => damaged.damage() <= offset,
             };

@@ -1,4 +1,4 @@
-//! Stored journals of the present format and of the one before it.
+//! Stored journals of the present format and of those before it.
 //!
 //! A sample never changes, since users have such files. If the bytes that are written must change,
 //! raise the version of the format, and record a sample for it with `BLESS=1`.
@@ -11,7 +11,7 @@ use quorate_machine::{Durable, Map, NodeId, Seq, state};
 
 use crate::disk::{Disk, Files};
 
-const VERSION: u8 = 6;
+const VERSION: u8 = 7;
 
 state! {
     #[derive(Default)]
@@ -45,6 +45,7 @@ fn record() -> (Files, Sample) {
         log: Seq::from_iter([Entry::Empty, Entry::Empty]),
         values: Map::from_iter([("old".into(), 1)]),
     };
+    journal.set_note(b"key", b"in the snapshot".into());
     journal
         .commit(&first.changes_since(&empty), &first)
         .unwrap();
@@ -57,6 +58,7 @@ fn record() -> (Files, Sample) {
         log: Seq::from_iter([Entry::Empty, put]),
         values: Map::from_iter([("new".into(), -300)]),
     };
+    journal.set_note(b"other key", b"in the segment".into());
     journal
         .commit(&second.changes_since(&first), &second)
         .unwrap();
@@ -76,11 +78,27 @@ fn the_present_format_is_read_and_written_as_in_its_sample() {
             fs::write(folder(VERSION).join(name.to_string()), bytes).unwrap();
         }
     }
-    let (_, recovered) = Disk::with(stored(VERSION))
+    let (journal, recovered) = Disk::with(stored(VERSION))
         .open::<Sample>(Start::Recover)
         .unwrap();
     assert_eq!(recovered, state);
+    let notes = [&b"in the snapshot"[..], b"in the segment"];
+    assert!(journal.notes().eq(notes));
     assert_eq!(files, stored(VERSION));
+}
+
+/// No record of the new format may stand in a file whose header names the old one.
+#[test]
+fn format_6_is_read_and_continued_in_a_new_segment() {
+    let disk = Disk::with(stored(6));
+    let (mut journal, old) = disk.open::<Sample>(Start::Recover).unwrap();
+    assert_eq!(old, record().1);
+    assert_eq!(disk.files(), stored(6));
+    journal.set_note(b"key", b"new".into());
+    journal.commit(&[], &old).unwrap();
+    assert_eq!(disk.files()[&FileName::Segment(3)][8], VERSION);
+    let (journal, new) = disk.open::<Sample>(Start::Recover).unwrap();
+    assert!(new == old && journal.notes().eq([b"new"]));
 }
 
 #[test]

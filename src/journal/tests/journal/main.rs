@@ -8,6 +8,7 @@ mod edits;
 mod failures;
 mod formats;
 mod keys;
+mod overlays;
 mod snapshots;
 mod updates;
 
