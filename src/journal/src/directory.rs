@@ -1,22 +1,16 @@
 //! A journal's storage in a directory of the file system, with its lock.
 
 use std::collections::BTreeSet;
-#[cfg(not(all(test, unix)))]
-use std::fs::{self, File, OpenOptions};
-use std::fs::{DirBuilder, Metadata, TryLockError};
+use std::fs::{self, DirBuilder, File, Metadata, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind, Seek, SeekFrom, Write};
-#[cfg(all(not(test), unix))]
-use std::os::unix::fs::OpenOptionsExt as _;
 #[cfg(unix)]
-use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, SystemTime};
 
 use crate::format::WORD_BYTES;
-#[cfg(all(test, unix))]
-use crate::observed::{self as fs, File, OpenOptions};
 use crate::storage::write_zeros;
 use crate::{FileName, Fill, JournalError, Problem, ReadSeek, Start, Storage};
 
@@ -505,60 +499,4 @@ fn private() -> OpenOptions {
     #[cfg(unix)]
     options.mode(0o600);
     options
-}
-
-/// The calls that reach the system, which [`crate::observed`] checks as they are made.
-#[cfg(all(test, unix))]
-mod tests {
-    use quorate_machine::{Durable as _, NodeId, Seq};
-
-    use super::*;
-    use crate::observed::{assert_durable, mark_unflushed};
-    use crate::{Identity, Journal};
-
-    #[test]
-    fn all_that_an_operation_relies_on_is_durable_when_it_returns() {
-        let identity = Identity {
-            cluster: 1,
-            protocol: "texts".into(),
-            parameters_digest: 0,
-            node: NodeId(0),
-        };
-        let temporary = tempfile::tempdir().unwrap();
-        let path = temporary.path().join("cluster/node");
-        // Each of these gains a subdirectory.
-        path.ancestors().skip(1).take(2).for_each(mark_unflushed);
-        // Commits that fit, that grow the segment by zeros or by a hole, and that begin a new one.
-        let runs = [
-            (Start::Bootstrap, u64::MAX, vec![1, 100_000, 200_000, 1]),
-            (Start::Recover, 0, vec![1, 1]),
-            (Start::Recover, u64::MAX, vec![9 << 20, 1]),
-        ];
-        for (start, growth, lengths) in runs {
-            let directory = Box::new(Directory::lock(&path, start).unwrap());
-            let (mut journal, mut texts) =
-                Journal::<Seq<String>>::open(directory, &identity, start).unwrap();
-            assert_durable();
-            journal.set_growth(growth);
-            for length in lengths {
-                let old = texts.clone();
-                texts.push("v".repeat(length));
-                journal.commit(&texts.changes_since(&old), &texts).unwrap();
-                assert_durable();
-            }
-            // A wrong call on the thread of a snapshot makes it fail.
-            while growth == 0 && journal.statistics().snapshots == 0 {
-                assert_eq!(journal.statistics().failed_snapshots, 0);
-                thread::sleep(Duration::from_millis(1));
-            }
-            journal.close().unwrap();
-            assert_durable();
-            drop(journal);
-            // The next start cannot know what its predecessor has flushed.
-            mark_unflushed(&path);
-            for name in names(&path).unwrap() {
-                mark_unflushed(&path.join(name.to_string()));
-            }
-        }
-    }
 }

@@ -86,8 +86,6 @@ mod block_reader;
 mod directory;
 mod error;
 mod format;
-#[cfg(all(test, unix))]
-mod observed;
 mod recovery;
 mod snapshot;
 mod storage;

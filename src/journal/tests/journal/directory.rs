@@ -14,7 +14,7 @@ use crate::disk::Disk;
 use crate::failures::{Faulty, FaultyChange};
 use crate::{Node, Notes, identity};
 
-fn open<D: Durable>(path: &Path, start: Start) -> Result<(Journal<D>, D), JournalError> {
+pub(crate) fn open<D: Durable>(path: &Path, start: Start) -> Result<(Journal<D>, D), JournalError> {
     Journal::open(Box::new(Directory::lock(path, start)?), &identity(), start)
 }
 

@@ -4,6 +4,9 @@ mod crashes;
 mod damage;
 mod directory;
 mod disk;
+#[cfg(target_os = "linux")]
+#[cfg(any(target_arch = "x86_64", target_arch = "aarch64"))]
+mod durability;
 mod edits;
 mod failures;
 mod formats;
