@@ -2,6 +2,7 @@
 //! or with `cargo documents`.
 
 pub mod fuzz;
+pub mod memory_disk;
 #[cfg(feature = "registry")]
 pub mod registry;
 pub mod repository;

@@ -8,6 +8,7 @@ mod large_states;
 mod members;
 mod operator_requests;
 mod sizes;
+mod spool;
 mod timing;
 
 use std::convert::Infallible;
