@@ -148,6 +148,8 @@ pub struct Check {
     function: Option<&'static str>,
     /// The [`Bug`], if a table has declared one.
     bug: Option<Arc<dyn Any + Send + Sync>>,
+    /// What the author of a table's row says about it, and the bounds do not.
+    pub(crate) about: Vec<&'static str>,
     /// The expected result.
     pub expected: Expected,
     /// Whether the check runs by default, or only with `--deep`.
@@ -271,6 +273,7 @@ impl Check {
             declared_at: None,
             function: None,
             bug: None,
+            about: Vec::new(),
             expected,
             depth: Depth::Default,
             is_long: false,

@@ -316,7 +316,7 @@ impl DynModel {
             "each state"
         };
         let liveness = format!("liveness is checked on one fair schedule from {starts}");
-        let left_out = format!("for liveness, all but one fair schedule from {starts}");
+        let left_out = format!("other schedules for liveness: one fair one is tried from {starts}");
         let mut clauses = vec![Clause::new(&liveness).leaving_out(left_out, liveness)];
         let failures = self.plans().flat_map(|plan| &plan.failures);
         if let Some(most) = failures.map(|nodes| nodes.len()).max() {

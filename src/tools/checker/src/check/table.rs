@@ -448,6 +448,11 @@ struct Seeded {
 impl Entry {
     fn add_to(self, suite: &mut Suite, make: MakeEither<DynModel>) {
         let name = self.name;
+        let about = match &self.kind {
+            Kind::Holds { before, after, .. } => before.iter().chain(after).copied().collect(),
+            Kind::Breaks(seeded) => vec![seeded.about],
+            Kind::Sound { .. } => Vec::new(),
+        };
         let (list, check) = match self.kind {
             Kind::Holds {
                 before,
@@ -477,6 +482,7 @@ impl Entry {
         };
         list.push(Check {
             name: Some(name),
+            about,
             depth: self.depth,
             is_long: self.is_long,
             subsumes: self.subsumes,

@@ -15,7 +15,7 @@ use crate::cli::check::hosts::processes;
 use crate::cli::check::order::{Job, cheapest_first};
 use crate::cli::check::parallel_checks::run_all;
 use crate::cli::interrupt::{is_stopped, stop_on_signals};
-use crate::cli::printing::{no_verdict, print_wrapped};
+use crate::cli::printing::{no_verdict, print_error, print_wrapped};
 use crate::cli::results::{Method, Results};
 use crate::cli::saved_traces::save;
 use crate::cli::totals::{self, Status};
@@ -60,6 +60,7 @@ pub(super) fn check(registry: &[Suite], arguments: &CheckArguments) -> Result<Ex
         printed: 0,
         open: None,
     };
+    let mut has_lost_trace = false;
     let mut take = |(protocol, check): Job<'_>, report: Result<Report, CheckError>| {
         if let Some(recorder) = &recorder {
             recorder.add(protocol.name, &check.name(), &report)?;
@@ -67,7 +68,13 @@ pub(super) fn check(registry: &[Suite], arguments: &CheckArguments) -> Result<Ex
         let report = report.map_err(|error| no_verdict(protocol, check, &error))?;
         let folder = arguments.save.as_deref();
         let trace = report.trace.as_ref();
-        let saved = trace.and_then(|trace| save(folder, protocol.name, &report.model, trace));
+        let saved = trace.map(|trace| save(folder, protocol.name, &report.model, trace));
+        // The verdicts are worth having without the file.
+        let saved = saved.transpose().unwrap_or_else(|error| {
+            print_error(&error);
+            has_lost_trace |= folder.is_some();
+            None
+        });
         if is_text {
             tables.print(&report, saved.as_deref());
         }
@@ -94,6 +101,13 @@ pub(super) fn check(registry: &[Suite], arguments: &CheckArguments) -> Result<Ex
         }
     } else {
         outln!("{}", json(&reports));
+        if reports.len() < jobs.len() {
+            let (done, all) = (reports.len(), jobs.len());
+            print_error(&format!("only {done} of {all} checks have run"));
+        }
+    }
+    if has_lost_trace {
+        return Err("not all counterexamples were saved".to_owned());
     }
     let unfinished = (reports.len() < jobs.len()).then_some(Status::Inconclusive);
     let statuses = reports.iter().map(Status::of).chain(unfinished);

@@ -10,7 +10,7 @@ use quorate_text::outln;
 use quorate_text::output::notify;
 
 use crate::check::{Check, Suite};
-use crate::cli::printing::{print_error, print_wrapped};
+use crate::cli::printing::print_wrapped;
 use crate::cli::program;
 use crate::cli::totals::Status;
 use crate::presentation::export::file_name;
@@ -65,21 +65,27 @@ pub(crate) fn is_trace(argument: &Path) -> bool {
         .is_some_and(|extension| extension == "txt")
 }
 
-/// Writes a trace to `PROTOCOL/MODEL.txt` in `folder`, and returns that path. A failure is only
-/// reported, since the verdict is worth having without the file.
+/// Writes a trace to `PROTOCOL/MODEL.txt` in `folder`, and returns that path. A failure leaves an
+/// earlier trace whole.
 pub(super) fn save(
     folder: Option<&Path>,
     protocol: &str,
     model: &str,
     trace: &str,
-) -> Option<PathBuf> {
+) -> Result<PathBuf, String> {
     let target = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
     let usual = Path::new(&target).join("counterexamples");
     let folder = folder.unwrap_or(&usual).join(file_name(protocol));
     let file = folder.join(file_name(model) + ".txt");
-    let written = fs::create_dir_all(&folder).and_then(|()| fs::write(&file, trace));
-    let complain = |error: &_| print_error(&format!("cannot save {}: {error}", file.display()));
-    written.inspect_err(complain).ok().map(|()| file)
+    let new = file.with_extension(format!("{}.new", std::process::id()));
+    let written = fs::create_dir_all(&folder)
+        .and_then(|()| fs::write(&new, trace))
+        .and_then(|()| fs::rename(&new, &file));
+    written.map_err(|error| {
+        let _ = fs::remove_file(new);
+        format!("cannot save {}: {error}", file.display())
+    })?;
+    Ok(file)
 }
 
 /// Says what can be done with a counterexample that has just been saved.

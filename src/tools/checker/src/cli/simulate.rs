@@ -17,7 +17,7 @@ use quorate_text::output::print;
 use crate::check::{Check, RUNS_MIN, Sampling, Suite};
 use crate::cli::explore::{self, Address, listen, serve};
 use crate::cli::interrupt::{is_stopped, stop_on_signals};
-use crate::cli::printing::{no_verdict, print_news, print_wrapped, thousands};
+use crate::cli::printing::{no_verdict, print_error, print_news, print_wrapped, thousands};
 use crate::cli::results::{Method, Results};
 use crate::cli::saved_traces::save;
 use crate::cli::selection::{SelectError, UnknownName, find, names, select};
@@ -375,7 +375,8 @@ impl Simulate {
                 .map_err(|error| no_verdict(protocol, check, &error))
                 .map(|report| {
                     let trace = report.trace.as_ref();
-                    saved = trace.and_then(|trace| save(None, protocol.name, &report.model, trace));
+                    let file = trace.map(|trace| save(None, protocol.name, &report.model, trace));
+                    saved = file.and_then(|file| file.inspect_err(|why| print_error(why)).ok());
                     results.print(&report, saved.as_deref());
                     Status::of(&report)
                 });
@@ -441,10 +442,10 @@ impl Simulate {
         let missing = tally.missing();
         let gap = (!missing.is_empty()).then(|| format!("never happened: {}", missing.join(", ")));
         // A cluster of a given size may be unable to have some of a protocol's rare events.
-        let is_excused = runs < RUNS_MIN || self.nodes.is_some() || is_stopped();
+        let is_excused = runs < RUNS_MIN || self.nodes.is_some();
         let is_too_tame = gap.is_some() && !is_excused;
         let (result, status) = match (is_bug, failures) {
-            (true, 0) if is_stopped() => (INCONCLUSIVE.to_owned(), Status::Inconclusive),
+            (_, 0) if is_stopped() => (INCONCLUSIVE.to_owned(), Status::Inconclusive),
             (true, 0) => (NOT_CAUGHT.to_owned(), Status::Failed),
             (true, _) => (CAUGHT.to_owned(), Status::AsExpected),
             (false, 0) if is_too_tame => (ERROR.to_owned(), Status::Failed),

@@ -19,6 +19,8 @@ pub(super) const NOT_CAUGHT: &str = "NOT CAUGHT";
 /// The result of a check that fails for another reason than its verdict.
 pub(super) const ERROR: &str = "ERROR";
 
+const SCENARIO: &str = "the bounds leave few choices, so this is closer to a test than to a search";
+
 /// The parts of a report that are printed only on request.
 #[derive(Clone, Copy)]
 pub(super) struct Shown {
@@ -54,6 +56,13 @@ pub(super) fn print_verdict(check: &Check, report: &Report, shown: Shown) {
     let headline = format!("{name}: {}", finding(report));
     let result = format!("{}  ", result(report));
     print(wrap(&result, INDENT, &headline, width()));
+    let about: Vec<String> = check.about.iter().map(ToString::to_string).collect();
+    let label = if is_bug(report.expected) {
+        "Bug"
+    } else {
+        "About"
+    };
+    print_clauses(label, &about);
     let has_no_violation = report.violated.is_empty() && report.refuted.is_none();
     if shown.details {
         // A report has a kinder network among its premises, but the capacity of its links is a
@@ -143,7 +152,8 @@ fn finding(report: &Report) -> String {
 /// Prints what a verdict does not show, and the coverage if that is asked for.
 pub(super) fn print_notes(report: &Report, shown: Shown) {
     if report.mismatch.is_none() {
-        let notes: Vec<String> = report.notes().map(str::to_owned).collect();
+        let notes = report.notes().chain(report.is_scenario.then_some(SCENARIO));
+        let notes: Vec<String> = notes.map(str::to_owned).collect();
         print_items("Note", &notes);
     }
     // A wrong receiver may also be the cause of a mismatch, so this note is printed in either case.
@@ -214,9 +224,6 @@ fn figures(report: &Report) -> Vec<String> {
     }
     if let Some(reason) = &report.no_subsumption {
         figures.push(format!("no subsumption: {reason}"));
-    }
-    if report.is_scenario {
-        figures.push("this is a scenario: the bounds leave a script with few choices".to_owned());
     }
     if report.collision > 0.0 && report.refuted.is_none() {
         figures.push(format!(
