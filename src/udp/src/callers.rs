@@ -93,6 +93,11 @@ impl<M: Machine> Callers<M> {
         self.queue.lock().wants_stop
     }
 
+    /// The number of client requests that are in progress, or wait for room.
+    pub(crate) fn unanswered(&self) -> usize {
+        self.in_progress.len() + self.queue.lock().calls.len()
+    }
+
     pub(crate) fn next_deadline(&self) -> Option<Duration> {
         let waits_since = self.arrivals.front().map(|(at, _)| *at);
         let at_once = self.has_more_requests || waits_since.is_some() && self.has_room(0, 0);

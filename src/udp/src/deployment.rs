@@ -1,8 +1,8 @@
 //! Builds a node's machine, and starts it on a socket and a journal.
 
-use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::{fs, io};
 
 use quorate_journal::{Directory, Identity, Journal, JournalError, Problem, Start};
 use quorate_machine::encoding::encode_unchecked;
@@ -17,8 +17,12 @@ use crate::event_loop::{EventLoop, Io, Stop, catch_panic};
 use crate::handle::Handle;
 use crate::keys::{Ed25519, random_bytes};
 use crate::network::Transport;
-use crate::network::starts::{self, Starts};
+use crate::network::guarded::Guarded;
 use crate::options::Options;
+use crate::rollback_guard::Guard;
+
+/// The version of the adapter's own messages. Nodes of different versions refuse each other.
+const VERSION: u32 = 2;
 
 /// The last argument is the length of the longest message.
 type Build<M> =
@@ -214,8 +218,7 @@ impl<M: Machine> Deployment<M> {
     /// If the options are invalid, or if a journal exists already or cannot be written.
     pub fn bootstrap(&self, options: &Options) -> Result<(), StartError> {
         self.build(options, usize::MAX)?;
-        let _locked = self.open_journal(options, Start::Bootstrap)?;
-        Ok(starts::bootstrap(&options.data, &self.identity(options))?)
+        self.open_journal(options, Start::Bootstrap).map(drop)
     }
 
     /// Recovers a node from its journal, and runs it on a thread of its own.
@@ -234,16 +237,15 @@ impl<M: Machine> Deployment<M> {
         self.build(options, usize::MAX)?;
         let (journal, durable) = self.open_journal(options, Start::Recover)?;
         let address = options.listen_address()?;
-        let fingerprint =
-            crc32fast::hash(&encode_unchecked(&(self.context(options), self.version)));
+        let fingerprint = crc32fast::hash(&encode_unchecked(&(
+            self.context(options),
+            self.version,
+            VERSION,
+        )));
         let transport =
             bind(options, fingerprint).map_err(|error| StartError::Bind(address, error))?;
-        let token = u64::from_le_bytes(random_bytes()?);
-        let identity = self.identity(options);
-        let mut starts = Starts::begin(&options.data, &identity, self.signer(options), token)?;
-        for peer in options.nodes().filter(|peer| *peer != options.node) {
-            starts.add_peer(peer);
-        }
+        // Journals of format 6 had their tokens in this subdirectory.
+        let _ = fs::remove_dir_all(options.data.join("starts"));
         let io = Io {
             transport: Box::new(transport),
             journal,
@@ -251,14 +253,13 @@ impl<M: Machine> Deployment<M> {
             clock: clock::system(),
             seed: u64::from_le_bytes(random_bytes()?),
         };
-        let (mut handle, event_loop) = self.boot_with(options, io, Some(starts))?;
+        let (mut handle, event_loop) = self.boot(options, io)?;
         handle.spawn(event_loop)?;
         Ok(handle)
     }
 
     /// Boots a node on any network, disk and clock, and leaves it to the caller to drive the event
-    /// loop. Such a node exchanges no tokens of its starts, so a rollback of its disk goes
-    /// unnoticed.
+    /// loop.
     ///
     /// # Errors
     ///
@@ -268,18 +269,19 @@ impl<M: Machine> Deployment<M> {
         options: &Options,
         io: Io<M>,
     ) -> Result<(Handle<M>, EventLoop<M>), StartError> {
-        self.boot_with(options, io, None)
-    }
-
-    fn boot_with(
-        &self,
-        options: &Options,
-        io: Io<M>,
-        starts: Option<Starts>,
-    ) -> Result<(Handle<M>, EventLoop<M>), StartError> {
         let machine = self.build(options, io.transport.message_bytes_max())?;
+        let guard = Guard {
+            me: options.node,
+            start: io.seed,
+            peers: options.nodes().filter(|id| *id != options.node).collect(),
+            signer: self.signer(options).map(|signer| Arc::new(signer) as _),
+        };
+        let guard = Guarded::boot(guard, &io.journal).map_err(|error| JournalError {
+            path: options.data.clone(),
+            problem: Problem::Undecodable(error.to_string()),
+        })?;
         let (handle, callers) = Handle::new(options, io.transport.waker(), !io.seed);
-        let booted = catch_panic(|| EventLoop::boot(machine, options.node, io, starts, callers));
+        let booted = catch_panic(|| EventLoop::boot(machine, options.node, io, guard, callers));
         Ok((handle, booted.map_err(Stop::Panic)??))
     }
 

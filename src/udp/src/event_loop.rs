@@ -13,23 +13,25 @@ use std::{io, mem, thread};
 use quorate_journal::{Journal, JournalError};
 use quorate_machine::encoding::Unencodable;
 use quorate_machine::{
-    Coins, Durable as _, Input, Machine, NodeId, Output, Sealed, State, Step, handle,
+    Coins, Durable, Input, Machine, NodeId, Output, Sealed, State, Step, handle,
 };
 
 use crate::callers::Callers;
 use crate::clock::Clock;
 use crate::deadlines::Deadlines;
-use crate::network::starts::{Refusal, Starts};
+use crate::network::guarded::Guarded;
 use crate::network::{Network, Statistics, Transport};
+use crate::rollback_guard;
 
 /// A node drops its messages to itself beyond this number in one turn, as a network might.
 const OWN_MESSAGES_MAX: usize = 4096;
 /// A check of the invariant that takes no longer than this is made in every turn.
 const CHEAP_CHECK: Duration = Duration::from_micros(20);
-/// The time between two checks that the journal is in its place. A machine that seldom writes would
-/// otherwise learn only at its stop that it can save nothing.
+/// The time between two checks that the journal is in its place. An idle node would otherwise
+/// report that it is healthy, although its next write will stop it.
 const JOURNAL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The time for which a machine may [prepare a clean stop](Machine::stop_timer).
+/// A node that is told to stop gives up waiting for its [machine](Machine::stop_timer) and for its
+/// client requests if it has answered none for this time.
 const STOP_PATIENCE: Duration = Duration::from_secs(1);
 
 /// Everything outside the machine: the network, the disk, the time and the randomness.
@@ -43,7 +45,7 @@ pub struct Io<M: Machine> {
     /// Drives the timers, and the timeouts of client requests.
     pub clock: Box<dyn Clock>,
     /// Decides the delays of timers, the machine's random choices and the ids of client requests.
-    /// It must differ between nodes and between starts.
+    /// It also names this start to the peers, so it must differ between nodes and between starts.
     pub seed: u64,
 }
 
@@ -57,11 +59,13 @@ pub enum Stop {
     /// The socket failed.
     #[error("the socket failed: {0}")]
     Socket(Arc<io::Error>),
-    /// This peer has heard from the node in a start that the node's directory knows nothing of.
+    /// This peer has heard from the node in a state that the node's directory does not have.
     #[error(
-        "its directory is an older copy: {0} has heard from it in a later start. It has forgotten \
-         what it acknowledged, so put its latest directory back, or treat it as a lost disk. To go \
-         back to a backup, restore all nodes"
+        "its directory is an older copy: {0} has heard from it in a later start, or after the copy \
+         was taken. It has forgotten what it acknowledged, so put its latest directory back, or \
+         treat it as a lost disk. If this is the latest one, then a copy has run meanwhile and has \
+         answered {0}, so neither directory is complete, and the disk counts as lost. To go back \
+         to a backup, restore all nodes"
     )]
     RolledBack(NodeId),
     /// The machine sent a message that no node could read back.
@@ -108,7 +112,7 @@ impl<M: Machine> EventLoop<M> {
         machine: M,
         id: NodeId,
         io: Io<M>,
-        starts: Option<Starts>,
+        guard: Guarded,
         callers: Callers<M>,
     ) -> Result<Self, Stop> {
         let mut random = fastrand::Rng::with_seed(io.seed);
@@ -126,7 +130,7 @@ impl<M: Machine> EventLoop<M> {
             machine,
             state,
             journal: io.journal,
-            network: Network::new(id, io.transport, starts),
+            network: Network::new(id, io.transport, guard),
             callers,
             clock: io.clock,
             random,
@@ -135,10 +139,7 @@ impl<M: Machine> EventLoop<M> {
             next_journal_check: Duration::ZERO,
         };
         node.journal.set_codec(M::CODEC);
-        node.flush_and_send(sealed)?;
-        // After an edit of the state's type, the journal's first commit stores the state anew.
-        let durable = &node.state.durable;
-        node.journal.commit(&[], durable).map_err(disk_failed)?;
+        node.flush_and_send(Some(sealed))?;
         Ok(node)
     }
 
@@ -149,18 +150,26 @@ impl<M: Machine> EventLoop<M> {
             self.wait_until(self.next_turn())?;
         }
         self.prepare_stop()?;
+        let stop = Input::Call(rollback_guard::Call::Stop);
+        self.network.guard.step(stop);
+        self.flush_and_send(None)?;
         self.journal.close().map_err(disk_failed)
     }
 
     /// Takes turns, each followed by the machine's [stop timer](Machine::stop_timer), until the
-    /// machine is ready to stop or its time is up.
+    /// machine is ready to stop and all client requests are answered, or the time is up.
     fn prepare_stop(&mut self) -> Result<(), Stop> {
-        let deadline = self.clock.now() + STOP_PATIENCE;
+        let mut deadline = self.clock.now() + STOP_PATIENCE;
         loop {
+            let unanswered = self.callers.unanswered();
             self.turn()?;
             let is_ready = catch_panic(|| self.fire_stop_timer()).map_err(Stop::Panic)??;
-            if is_ready || self.clock.now() >= deadline {
-                return Ok(());
+            let now = self.clock.now();
+            match self.callers.unanswered() {
+                0 if is_ready => return Ok(()),
+                count if count < unanswered => deadline = now + STOP_PATIENCE,
+                _ if now >= deadline => return Ok(()),
+                _ => {}
             }
             self.wait_until(self.next_turn().into_iter().chain([deadline]).min())?;
         }
@@ -171,7 +180,7 @@ impl<M: Machine> EventLoop<M> {
         if let Some(timer) = self.machine.stop_timer(&self.state) {
             let step = self.step(vec![Input::Timer(timer)]);
             self.check_invariant()?;
-            self.flush_and_send(step)?;
+            self.flush_and_send(Some(step))?;
         }
         Ok(self.machine.stop_timer(&self.state).is_none())
     }
@@ -200,12 +209,13 @@ impl<M: Machine> EventLoop<M> {
                 self.next_journal_check = now + JOURNAL_CHECK_INTERVAL;
                 self.journal.check().map_err(disk_failed)?;
             }
-            if let Some(batch) = self.step_all(inputs, now) {
+            self.network.guard.fire_timers(now);
+            let batch = self.step_all(inputs, now);
+            if batch.is_some() {
                 self.check_invariant()?;
-                self.flush_and_send(batch)?;
             }
+            self.flush_and_send(batch)?;
             self.inspect();
-            self.network.flush();
             Ok(())
         })
         .map_err(Stop::Panic)?
@@ -217,6 +227,7 @@ impl<M: Machine> EventLoop<M> {
         let deadlines = [
             self.timers.earliest(),
             self.callers.next_deadline(),
+            self.network.guard.next_deadline(),
             (!self.own_messages.is_empty()).then_some(Duration::ZERO),
         ];
         deadlines.into_iter().flatten().min()
@@ -241,10 +252,9 @@ impl<M: Machine> EventLoop<M> {
             inputs.push(Input::Message { from, message });
             Ok(())
         };
-        match self.network.receive(&mut deliver).map_err(socket_failed)? {
-            Some(Refusal::Disk(error)) => return Err(Stop::Disk(error)),
-            Some(Refusal::RolledBack(peer)) => return Err(Stop::RolledBack(peer)),
-            None => {}
+        self.network.receive(&mut deliver).map_err(socket_failed)?;
+        if let Some(peer) = self.network.guard.refused_by() {
+            return Err(Stop::RolledBack(peer));
         }
 
         let now = self.clock.now();
@@ -326,12 +336,31 @@ impl<M: Machine> EventLoop<M> {
         Ok(())
     }
 
+    /// Commits the machine's `changes` and those of the guard against rollbacks, in one flush.
+    fn commit(&mut self, changes: &[<M::Durable as Durable>::Change]) -> Result<(), Stop> {
+        let guard = &mut self.network.guard;
+        if !changes.is_empty() {
+            // A resumed snapshot of this process draws the same number again, but at another time.
+            let nonce = self.random.u64(..) ^ u64::from(self.clock.now().subsec_nanos());
+            guard.step(Input::Call(rollback_guard::Call::Write { nonce }));
+        }
+        guard.add_to(&mut self.journal);
+        let committed = self.journal.commit(changes, &self.state.durable);
+        committed.map_err(disk_failed)
+    }
+
     /// Makes a batch durable, and only then carries out its outputs. [`Sealed`] yields them in no
     /// other order.
-    fn flush_and_send(&mut self, batch: Sealed<M>) -> Result<(), Stop> {
-        let outputs = batch
-            .persist(|changes| self.journal.commit(changes, &self.state.durable))
-            .map_err(disk_failed)?;
+    fn flush_and_send(&mut self, batch: Option<Sealed<M>>) -> Result<(), Stop> {
+        if batch.as_ref().is_none_or(Sealed::is_clean) {
+            self.commit(&[])?;
+        }
+        let Some(batch) = batch else {
+            self.network.release(self.clock.now());
+            self.network.flush();
+            return Ok(());
+        };
+        let outputs = batch.persist(|changes| self.commit(changes))?;
 
         // Timers start after the flush, so that a slow disk does not use up a timeout before the
         // request has even left.
@@ -361,6 +390,7 @@ impl<M: Machine> EventLoop<M> {
             let (_, message) = &copies[0];
             encoded.push((copies, M::CODEC.encode(message).map_err(Stop::Unencodable)?));
         }
+        self.network.release(now);
         for (copies, bytes) in encoded {
             for (to, _) in copies {
                 self.network.send(*to, &bytes, now);

@@ -256,8 +256,9 @@ impl<M: Machine> Handle<M> {
     }
 
     /// Stops the node, and waits as [`Handle::join`] does. Further client requests fail with
-    /// [`CallError::Stopped`]. The machine gets up to a second to [prepare](Machine::stop_timer):
-    /// a leader of Raft hands over, for example.
+    /// [`CallError::Stopped`]. The node first answers those that it has taken, and the machine may
+    /// [prepare](Machine::stop_timer): a leader of Raft hands over, for example. The node gives up
+    /// on both after a second without an answer.
     ///
     /// # Errors
     ///

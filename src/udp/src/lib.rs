@@ -1,5 +1,6 @@
 //! Runs a quorate state machine on a UDP socket and a journal. The machine is the same code that
-//! the model checker checks. This adapter adds nothing to it, and is tested, not model-checked.
+//! the model checker checks. This adapter adds nothing to it. Its one protocol, the guard against
+//! rollbacks, is model-checked too, and its I/O is tested.
 //!
 //! Here a protocol adds the number in each client request to a durable total, in a cluster of one:
 //!
@@ -47,8 +48,8 @@
 //!
 //! - **No message or reply leaves before the state that it depends on is durable.**
 //! - **A node starts only from its own, undamaged journal**, and never from an empty directory.
-//! - **A node whose directory was rolled back stops** as soon as it meets a peer that has heard
-//!   from it in a later start. That peer takes none of its messages. See `network/starts.rs`.
+//! - **A node whose directory was rolled back stops** as soon as it meets a peer that it has
+//!   answered from a later state. That peer takes none of its messages: see [`rollback_guard`].
 //! - **A failed disk, a panic or a broken invariant stops the node**, with nothing of that *turn*
 //!   (iteration of the event loop) sent. An invariant that takes over 20 µs is checked only in some
 //!   turns.
@@ -66,8 +67,8 @@
 //!
 //! [`Udp`] neither authenticates nor encrypts, and carries at most 65,000 bytes in a message. The
 //! crate `quorate-quic` lifts both limits. The whole state is in memory. A node does nothing else
-//! while it flushes. Nobody detects a rollback to a copy that was taken during the node's last
-//! start.
+//! while it flushes. A rollback goes unnoticed if it loses only what the node has acknowledged in
+//! the last second or two before it crashed.
 //!
 //! A node logs through [`tracing`], and touches neither signals nor the standard output.
 
@@ -84,6 +85,7 @@ mod names;
 mod network;
 mod options;
 mod queue;
+pub mod rollback_guard;
 mod socket;
 mod udp;
 

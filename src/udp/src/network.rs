@@ -1,6 +1,6 @@
 //! The interface to a transport, and the counters and logs that all transports share.
 
-pub(crate) mod starts;
+pub(crate) mod guarded;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -11,7 +11,7 @@ use std::time::Duration;
 use quorate_machine::NodeId;
 use tracing::{error, info, warn};
 
-use starts::{Refusal, Starts};
+use guarded::Guarded;
 
 /// A peer is silent once it has ignored this many messages, over at least this time. The time
 /// alone would not do, because a protocol need not answer every message.
@@ -126,19 +126,18 @@ enum Problem {
 pub(crate) struct Network {
     node: NodeId,
     transport: Box<dyn Transport>,
-    /// A simulated node has none.
-    starts: Option<Starts>,
+    pub(crate) guard: Guarded,
     statistics: Statistics,
     unanswered: BTreeMap<NodeId, Unanswered>,
     logged: BTreeSet<Problem>,
 }
 
 impl Network {
-    pub(crate) fn new(node: NodeId, transport: Box<dyn Transport>, starts: Option<Starts>) -> Self {
+    pub(crate) fn new(node: NodeId, transport: Box<dyn Transport>, guard: Guarded) -> Self {
         Self {
             node,
             transport,
-            starts,
+            guard,
             statistics: Statistics::default(),
             unanswered: BTreeMap::new(),
             logged: BTreeSet::new(),
@@ -155,10 +154,7 @@ impl Network {
 
     pub(crate) fn send(&mut self, peer: NodeId, message: &[u8], now: Duration) {
         let node = self.node;
-        let sent = match &mut self.starts {
-            Some(starts) => starts.send(&mut *self.transport, peer, message),
-            None => self.transport.send(peer, message),
-        };
+        let sent = self.guard.send(&mut *self.transport, peer, message, now);
         if let Err(reason) = sent {
             self.statistics.messages_unsendable += 1;
             if self.logged.insert(Problem::Unsendable(peer, reason)) {
@@ -182,24 +178,15 @@ impl Network {
     }
 
     /// Passes each message that has arrived to `decode`, whose error says why it does not fit.
-    /// Returns the reason to stop, if a greeting gives one.
     pub(crate) fn receive(
         &mut self,
         decode: &mut dyn FnMut(NodeId, &[u8]) -> Result<(), String>,
-    ) -> io::Result<Option<Refusal>> {
+    ) -> io::Result<()> {
         let node = self.node;
-        let mut refusal = None;
         self.transport.receive(&mut |received| match received {
             Received::Message(peer, bytes) => {
-                if let Some(starts) = &mut self.starts {
-                    match starts.receive(peer, bytes) {
-                        Ok(false) if !starts.doubts(peer) => {}
-                        Ok(_) => return,
-                        Err(reason) => {
-                            refusal = Some(reason);
-                            return;
-                        }
-                    }
+                if !self.guard.receive(peer, bytes) {
+                    return;
                 }
                 self.unanswered.remove(&peer);
                 if self.statistics.silent_peers.remove(&peer) {
@@ -226,25 +213,19 @@ impl Network {
                     warn!(%node, %to, "cannot send a datagram: {error}");
                 }
             }
-        })?;
-        self.send_greetings();
-        Ok(refusal)
+        })
     }
 
-    fn send_greetings(&mut self) {
-        if let Some(starts) = &mut self.starts {
-            starts.send_due(&mut *self.transport);
-        }
+    /// Sends what the guard has held back until the last commit.
+    pub(crate) fn release(&mut self, now: Duration) {
+        self.guard.release(&mut *self.transport, now);
     }
 
     pub(crate) fn flush(&mut self) {
-        self.send_greetings();
         self.transport.flush();
     }
 
     pub(crate) fn wait(&mut self, timeout: Option<Duration>) -> io::Result<()> {
-        let greeting = self.starts.as_ref().and_then(Starts::time_to_next_greeting);
-        self.transport
-            .wait(timeout.into_iter().chain(greeting).min())
+        self.transport.wait(timeout)
     }
 }

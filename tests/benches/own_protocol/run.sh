@@ -33,7 +33,7 @@ unset CARGO_TARGET_DIR
 build() {
     cd "$root"
     cargo package -q --no-verify --allow-dirty --exclude-lockfile --target-dir "$folder" \
-        --workspace --exclude=quorate-{workspace-tests,protocols-tests,documents,models,protocols-models,papers-models,plain-model}
+        --workspace --exclude=quorate-{workspace-tests,protocols-tests,documents,models,adapter-models,protocols-models,papers-models,plain-model}
     mkdir "$folder/ours"
     cd "$folder/ours"
     export CARGO_BUILD_TARGET_DIR=$folder/target

@@ -22,7 +22,7 @@ pub(super) fn test(registry: &Arc<Vec<Suite>>) -> Trial {
 /// Requires a row for each protocol of the chapter, whose model `cargo test` runs, and whose bugs
 /// fail in that model.
 fn models_can_go_wrong(registry: &[Suite]) -> Result<(), Failed> {
-    for protocol in registry {
+    for protocol in super::in_book(registry) {
         let needs_row = !protocol.models.is_empty() && !BEYOND_CHAPTER.contains(&protocol.name);
         if needs_row && ROWS.iter().all(|row| row.protocol != protocol.name) {
             return Err(format!("tests/src/registry/chapter.rs lacks {}", protocol.name).into());

@@ -64,7 +64,7 @@ use quorate_checker::property::Kind;
 use quorate_checker::saved_trace;
 use quorate_checker::trace::{self, Source};
 use quorate_papers_models::counts::Table;
-use quorate_workspace_tests::registry::{suites, trace_of};
+use quorate_workspace_tests::registry::{self, trace_of};
 use quorate_workspace_tests::repository::root;
 use similar::TextDiff;
 
@@ -107,6 +107,19 @@ fn main() -> ExitCode {
         print!("{}", summary::of(&registry, &passed, &names(&left_out)));
     }
     conclusion.exit_code()
+}
+
+/// The protocols, the CAP matrix, and the adapter's own state machine.
+fn suites() -> Vec<Suite> {
+    let mut suites = registry::suites();
+    suites.push(quorate_adapter_models::suite());
+    suites
+}
+
+/// The suites that the book's pages and tables describe.
+fn in_book(registry: &[Suite]) -> impl Iterator<Item = &Suite> {
+    let suites = registry.iter();
+    suites.filter(|suite| suite.name != quorate_adapter_models::NAME)
 }
 
 /// Separates the tests that this run would ignore, so that it does not print a line for each.
@@ -361,7 +374,7 @@ fn every_model_recovers(registry: &[Suite]) -> Result<(), Failed> {
     }
     let mut unused: BTreeSet<_> = listed.iter().collect();
     let mut wrong = String::new();
-    for protocol in registry {
+    for protocol in in_book(registry) {
         for check in &protocol.models {
             let model = check.model();
             let name = format!("{}/{}", protocol.name, model.name());

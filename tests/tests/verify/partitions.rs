@@ -9,7 +9,7 @@ use quorate_workspace_tests::registry::partitions::{asked_models, exception};
 /// Fails if a protocol lacks a model or an exception, or has an exception in vain.
 pub(super) fn are_tolerated(registry: &[Suite]) -> Result<(), Failed> {
     let mut wrong = String::new();
-    for protocol in registry {
+    for protocol in super::in_book(registry) {
         let name = protocol.name;
         let models = asked_models(protocol);
         let has_all_partitions = models.iter().any(|model| model.listed == model.all);

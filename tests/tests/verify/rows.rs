@@ -22,7 +22,7 @@ const TIMED: [&str; 2] = ["failure_detector", "split_brain"];
 
 /// Requires a row for each protocol, and the evidence that each row cites.
 pub(super) fn have_evidence(registry: &[Suite]) -> Result<(), Failed> {
-    for protocol in registry.iter().filter(|suite| !suite.models.is_empty()) {
+    for protocol in super::in_book(registry).filter(|suite| !suite.models.is_empty()) {
         if !ROWS.iter().any(|row| row.protocol == protocol.name) {
             return Err(format!("add {} to {FILE}", protocol.name).into());
         }

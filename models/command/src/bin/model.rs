@@ -5,15 +5,23 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{Args as _, FromArgMatches as _};
+use quorate_checker::check::Suite;
 use quorate_checker::cli::{Extras, with_simulations};
+use quorate_checker::tooling::export::ExportError;
 use quorate_models::ROOT;
 use quorate_prover::cli::Prove;
+
+/// The gallery shows protocols, so it leaves out the adapter's models, which come last.
+fn gallery(registry: &[Suite], out: &Path) -> Result<(), ExportError> {
+    quorate_models::gallery(&registry[..registry.len() - 1], out)
+}
 
 fn main() -> ExitCode {
     quorate_checker::trace::set_program("cargo model");
     quorate_distributed_search::install();
     let mut registry = quorate_models::registry();
     registry.push(quorate_models::cap_matrix());
+    registry.push(quorate_adapter_models::suite());
     let prove = Prove::augment_args(clap::Command::new("prove")).display_order(1);
     let parser = quorate_checker::cli::parser(&registry).subcommand(prove);
     let simulations = quorate_models::simulations();
@@ -26,7 +34,7 @@ fn main() -> ExitCode {
         );
     }
     let extras = Extras {
-        gallery: Some(quorate_models::gallery),
+        gallery: Some(gallery),
         subjects: &simulations,
         traces: Some(&Path::new(ROOT).join("tests/traces")),
     };

@@ -1,20 +1,21 @@
 //! # Viewstamped Replication
 //!
-//! A replicated key-value store that keeps its log in memory, and writes it only at a clean stop.
+//! A replicated key-value store that needs no disk for its log. A deployed replica writes the log
+//! all the same, so that the data survives a crash of all replicas.
 //!
 //! The 2f + 1 replicas take turns as the primary, one for each *view*. The primary numbers the
 //! requests, and executes each request once f backups have it. If the primary falls silent, the
-//! next primary collects f + 1 logs and adopts the most recent one. A replica that crashes has
-//! lost its state, and does not participate until f + 1 others have answered its recovery request.
+//! next primary collects f + 1 logs and adopts the most recent one. A replica without a disk
+//! loses its state in a crash, and stays silent until f + 1 others have helped it to recover.
 //!
 //! - **Source.** Liskov and Cowling, *Viewstamped Replication Revisited*, MIT-CSAIL-TR-2012-021.
 //!   This module uses that paper's names and section numbers, and corrects two errors in it.
 //! - **Guarantees.** However many replicas crash, the store is linearizable, and committed
 //!   operations survive into each later view. Client requests return while at most f replicas are
 //!   down or recovering.
-//! - **Assumes.** The disk keeps the count of boots, and the log from a clean stop to the next
-//!   start. Liveness needs a view change to take under a second. **If more than f replicas have
-//!   crashed and not yet recovered, the store may stop permanently.**
+//! - **Assumes.** The disk keeps what is written to it. Liveness needs a view change to take under
+//!   a second. **With [`Storage::Memory`], the store may stop permanently if more than f replicas
+//!   have crashed and not yet recovered.**
 //! - **Leaves out.** Reconfiguration (§7), the optimizations of §6, and checkpoints (§5.1): the log
 //!   only grows, and view change and recovery send it in one message, so all requests are refused
 //!   once it fills one. On plain UDP, that is the case after about 1,000 short requests.
@@ -54,7 +55,7 @@
 //! | view change (§4.2) | [`start_view_change`], [`on_do_view_change`] |
 //! | recovery (§4.3) | [`on_recovery`], [`on_response`] |
 //! | state transfer (§5.2) | [`on_get_state`], [`on_new_state`] |
-//! | a clean stop, which is not in the paper: see [`Saved`] | [`save`], [`resume`] |
+//! | the log on disk (§4.3): see [`Storage`] | [`store`], [`resume`] |
 //! | the limit on the log, which is not in the paper: see [`Space`] | [`is_hopeless`] |
 //!
 //! # Two corrections
@@ -103,6 +104,10 @@ state! {
     #[derive(Default)]
     pub struct Vsr {
         pub view_changes: ViewChanges,
+        /// This is not serialized, since replicas need not agree on it: to the others, a restart
+        /// from a disk is only a pause.
+        #[serde(skip)]
+        pub storage: Storage,
         /// The timeouts are not serialized: members must agree on all serialized settings, but
         /// their timeouts may differ.
         #[serde(skip)]
@@ -111,6 +116,17 @@ state! {
         /// must be the same at all replicas.
         #[serde(skip)]
         pub message_bytes_max: Option<usize>,
+    }
+
+    /// The place in which a replica keeps its view and its log.
+    #[derive(Copy, Default)]
+    pub enum Storage {
+        /// A crash erases them, and the replica must recover from the others (§4.3).
+        Memory,
+        /// They are durable before any message that depends on them leaves, as §4.3 allows. A
+        /// replica recovers only if its disk has no log yet.
+        #[default]
+        Disk,
     }
 
     /// The rule by which a replica begins a view change.
@@ -163,30 +179,37 @@ state! {
         /// Fires when the primary has been silent for too long, or a view change has taken too
         /// long.
         Timeout,
-        /// Saves the replica's state for a [clean stop](Protocol::stop_timer). The replica never
-        /// sets this timer itself.
-        Stop,
     }
 
     #[derive(Default)]
     pub struct Durable {
-        /// The number of times this node has booted without a saved state.
+        /// The number of times this node has booted without a log.
         pub boots: u64,
+        /// This is `None` while the disk has no log, which is not the same as an empty one.
+        #[serde(default)]
+        pub promises: Option<Promises>,
+        #[serde(default)]
+        pub log: Log,
+        /// The form in which earlier releases have stored the log at a clean stop.
         #[serde(default)]
         pub saved: Option<Saved>,
     }
 
-    /// All that a replica has promised, as it writes it at a clean stop. It resumes from this
-    /// without a recovery, so to the others the stop is only a pause.
-    ///
-    /// The copy is true only until the replica goes on. So the step that resumes also erases it,
-    /// and that is durable before the first message leaves.
+    /// All that a replica must remember besides its log.
+    pub struct Promises {
+        pub view: u64,
+        pub last_normal: u64,
+        pub crashes: CrashVector,
+        /// The first number that this node's client has not used since its last recovery.
+        pub next_request: u64,
+    }
+
+    /// [`Promises`] and the log in one value, which the next start converts.
     pub struct Saved {
         pub view: u64,
         pub last_normal: u64,
         pub log: Log,
         pub crashes: CrashVector,
-        /// The first number that this node's client has not used in this boot.
         pub next_request: u64,
     }
 
@@ -213,7 +236,7 @@ state! {
         Recovering { responses: BTreeMap<NodeId, (u64, Option<Log>)> },
     }
 
-    /// The state of a replica, all of which is lost in a crash.
+    /// The state of a replica. [`Storage::Disk`] keeps a copy of its log and of its promises.
     #[derive(Default)]
     pub struct Volatile {
         pub status: Status,
@@ -273,11 +296,12 @@ const UNANSWERED_HEARTBEATS_MAX: u8 = 5;
 pub const ENVELOPE_BYTES: usize = 1_000;
 
 impl Vsr {
-    /// Settings with the paper's rule for view changes, meant for the checker. That rule needs
-    /// fewer states, and lets a backup begin a view change at any time. Deployed replicas use the
-    /// default rule even with these settings.
+    /// The settings of the paper, meant for the checker: no disk, and a rule for view changes that
+    /// needs fewer states and lets a backup begin one at any time. Deployed replicas use the
+    /// default rule and the disk even with these settings.
     pub const ON_TIMEOUT: Self = Self {
         view_changes: ViewChanges::OnTimeout,
+        storage: Storage::Memory,
         timeouts: Timeouts::DEFAULT,
         message_bytes_max: None,
     };
@@ -300,18 +324,11 @@ impl Protocol for Vsr {
     fn on_start(&self, node: &mut Replica) {
         node.volatile.space = self.message_bytes_max.map(Space::new);
         node.set_timer(Timer::Resend);
-        if let Some(saved) = node.durable.saved.take() {
-            return resume(node, saved);
+        convert_saved(&mut node.durable);
+        if !resume(node) {
+            boot_without_log(node);
         }
-        node.durable.boots = node.durable.boots.saturating_add(1);
-        // At the first boot there is nothing to recover, so start in view 0 with an empty log.
-        if node.durable.boots == 1 {
-            return enter_view(node, 0, Log::default());
-        }
-        let responses = BTreeMap::new();
-        node.volatile.status = Status::Recovering { responses };
-        node.volatile.crashes.insert(node.id, node.durable.boots);
-        resend(node);
+        store(node, self.storage);
     }
 
     fn on_call(&self, node: &mut Replica, id: CallId, operation: Operation) {
@@ -322,53 +339,12 @@ impl Protocol for Vsr {
         if node.volatile.calls.len() == 1 {
             send_request(node);
         }
-        erase_if_outdated(node);
+        store(node, self.storage);
     }
 
     fn on_message(&self, node: &mut Replica, from: NodeId, message: Message) {
-        match message {
-            Message::Reply { number, reply } => on_reply(node, number, reply),
-            Message::RecoveryResponse {
-                view,
-                nonce,
-                crashes,
-                log,
-            } => on_response(node, from, view, nonce, crashes, log),
-            // §4.3: a recovering replica has forgotten what it promised, so it must not take part.
-            _ if node.volatile.is_recovering() => {}
-            Message::Request(request) => on_request(node, request),
-            Message::Prepare {
-                view,
-                op,
-                commit,
-                request,
-            } => on_prepare(node, view, op, commit, request),
-            Message::PrepareOk { view, op } => on_prepare_ok(node, from, view, op),
-            Message::Commit { view, commit } => follow(node, view, commit, commit),
-            Message::GetState { view, after } => on_get_state(node, from, view, after),
-            Message::NewState {
-                view,
-                after,
-                commit,
-                requests,
-            } => on_new_state(node, view, after, commit, requests),
-            Message::StartViewChange { view, crashes } => {
-                on_start_view_change(node, from, view, crashes);
-            }
-            Message::DoViewChange {
-                view,
-                last_normal,
-                log,
-            } => on_do_view_change(node, from, view, last_normal, log),
-            Message::StartView { view, log } if node.volatile.is_before(view) => {
-                enter_view(node, view, log);
-            }
-            Message::StartView { .. } => {}
-            Message::Recovery { nonce } => on_recovery(node, from, nonce),
-            Message::Suspect { view } => on_suspect(node, from, view),
-            Message::Following { view } => on_following(node, from, view),
-        }
-        erase_if_outdated(node);
+        on_message(node, from, message);
+        store(node, self.storage);
     }
 
     fn on_timer(&self, node: &mut Replica, timer: Timer) {
@@ -382,14 +358,14 @@ impl Protocol for Vsr {
                 start_view_change(node, node.volatile.view.saturating_add(1));
             }
             (Timer::Timeout, ViewChanges::ByMajority) => suspect(node),
-            (Timer::Stop, _) => node.durable.saved = save(&node.volatile),
         }
-        erase_if_outdated(node);
+        store(node, self.storage);
     }
 
     fn deployed(&self) -> Self {
         Self {
             view_changes: ViewChanges::default(),
+            storage: Storage::default(),
             ..*self
         }
     }
@@ -429,14 +405,10 @@ impl Protocol for Vsr {
         })
     }
 
-    fn stop_timer(&self, durable: &Durable, volatile: &Volatile) -> Option<Timer> {
-        (durable.saved.is_none() && !volatile.is_recovering()).then_some(Timer::Stop)
-    }
-
     fn delay(&self, timer: &Timer) -> Range<Duration> {
         match timer {
             Timer::Resend => spread(self.timeouts.resend_ms, 25),
-            Timer::Timeout | Timer::Stop => spread(self.timeouts.view_change_ms, 50),
+            Timer::Timeout => spread(self.timeouts.view_change_ms, 50),
         }
     }
 }
@@ -478,6 +450,51 @@ impl Volatile {
     }
 }
 
+fn on_message(node: &mut Replica, from: NodeId, message: Message) {
+    match message {
+        Message::Reply { number, reply } => on_reply(node, number, reply),
+        Message::RecoveryResponse {
+            view,
+            nonce,
+            crashes,
+            log,
+        } => on_response(node, from, view, nonce, crashes, log),
+        // §4.3: a recovering replica has forgotten what it promised, so it must not take part.
+        _ if node.volatile.is_recovering() => {}
+        Message::Request(request) => on_request(node, request),
+        Message::Prepare {
+            view,
+            op,
+            commit,
+            request,
+        } => on_prepare(node, view, op, commit, request),
+        Message::PrepareOk { view, op } => on_prepare_ok(node, from, view, op),
+        Message::Commit { view, commit } => follow(node, view, commit, commit),
+        Message::GetState { view, after } => on_get_state(node, from, view, after),
+        Message::NewState {
+            view,
+            after,
+            commit,
+            requests,
+        } => on_new_state(node, view, after, commit, requests),
+        Message::StartViewChange { view, crashes } => {
+            on_start_view_change(node, from, view, crashes);
+        }
+        Message::DoViewChange {
+            view,
+            last_normal,
+            log,
+        } => on_do_view_change(node, from, view, last_normal, log),
+        Message::StartView { view, log } if node.volatile.is_before(view) => {
+            enter_view(node, view, log);
+        }
+        Message::StartView { .. } => {}
+        Message::Recovery { nonce } => on_recovery(node, from, nonce),
+        Message::Suspect { view } => on_suspect(node, from, view),
+        Message::Following { view } => on_following(node, from, view),
+    }
+}
+
 fn primary(node: &Replica, view: u64) -> NodeId {
     NodeId(view % node.members.len() as u64)
 }
@@ -491,8 +508,7 @@ fn leads(node: &Replica) -> bool {
 #[track_caller]
 fn deliver(node: &mut Replica, to: NodeId, message: Message) {
     if to == node.id {
-        // The settings affect only boots and timers, so the default ones will do.
-        Vsr::default().on_message(node, to, message);
+        on_message(node, to, message);
     } else {
         node.send(to, message);
     }
@@ -774,6 +790,18 @@ fn enter_view(node: &mut Replica, view: u64, log: Log) {
 
 // Recovery (§4.3).
 
+fn boot_without_log(node: &mut Replica) {
+    node.durable.boots = node.durable.boots.saturating_add(1);
+    // At the first boot there is nothing to recover, so start in view 0 with an empty log.
+    if node.durable.boots == 1 {
+        return enter_view(node, 0, Log::default());
+    }
+    let responses = BTreeMap::new();
+    node.volatile.status = Status::Recovering { responses };
+    node.volatile.crashes.insert(node.id, node.durable.boots);
+    resend(node);
+}
+
 fn on_recovery(node: &mut Replica, from: NodeId, nonce: u64) {
     if node.volatile.status == Status::Normal
         && merge_crashes(&mut node.volatile, from, [(from, nonce)].into())
@@ -864,57 +892,76 @@ fn on_new_state(node: &mut Replica, view: u64, after: usize, commit: usize, rest
     }
 }
 
-// A clean stop.
+// The log on disk (§4.3).
 
-/// Returns the state to write at a clean stop. A replica that is recovering has none.
-fn save(volatile: &Volatile) -> Option<Saved> {
-    (!volatile.is_recovering()).then(|| Saved {
+/// Ends each step. A replica that is recovering has nothing to store. One in memory erases what an
+/// earlier start with a disk has left, which would soon be untrue.
+fn store(node: &mut Replica, storage: Storage) {
+    let volatile = &node.volatile;
+    if storage == Storage::Memory || volatile.is_recovering() {
+        if node.durable.promises.take().is_some() {
+            node.durable.log = Log::default();
+        }
+        return;
+    }
+    node.durable.log = volatile.log.clone();
+    node.durable.promises = Some(Promises {
         view: volatile.view,
         last_normal: volatile.last_normal,
-        log: volatile.log.clone(),
         crashes: volatile.crashes.clone(),
         // An outstanding request may still be executed under its number.
         next_request: volatile.answered + u64::from(!volatile.calls.is_empty()),
-    })
+    });
 }
 
-/// Keeps the disk true if the replica takes further steps after it has saved its state.
-fn erase_if_outdated(node: &mut Replica) {
-    if node.durable.saved.is_some() && node.durable.saved != save(&node.volatile) {
-        node.durable.saved = None;
-    }
-}
-
-fn resume(node: &mut Replica, saved: Saved) {
-    node.volatile = saved.into_volatile(node.id, node.volatile.space);
+/// Goes on from the log on the disk. Returns false if there is none.
+fn resume(node: &mut Replica) -> bool {
+    let Some(volatile) = node.durable.resumed(node.id, node.volatile.space) else {
+        return false;
+    };
+    node.volatile = volatile;
     if !leads(node) {
         node.set_timer(Timer::Timeout);
     }
+    true
 }
 
-impl Saved {
-    /// The state in which the replica `me` resumes, if an empty log leaves `space`. It lacks only
-    /// the messages that the replica had collected, as if the network had lost them.
-    pub fn into_volatile(self, me: NodeId, space: Option<Space>) -> Volatile {
-        let Log { requests, commit } = self.log;
+fn convert_saved(durable: &mut Durable) {
+    if let Some(saved) = durable.saved.take() {
+        durable.log = saved.log;
+        durable.promises = Some(Promises {
+            view: saved.view,
+            last_normal: saved.last_normal,
+            crashes: saved.crashes,
+            next_request: saved.next_request,
+        });
+    }
+}
+
+impl Durable {
+    /// The state in which the replica `me` resumes, if the disk has a log, and an empty log leaves
+    /// `space`. It lacks only the messages that the replica had collected, as if the network had
+    /// lost them.
+    pub fn resumed(&self, me: NodeId, space: Option<Space>) -> Option<Volatile> {
+        let promises = self.promises.as_ref()?;
         let mut volatile = Volatile {
-            view: self.view,
-            last_normal: self.last_normal,
+            view: promises.view,
+            last_normal: promises.last_normal,
             log: Log {
-                requests,
+                requests: self.log.requests.clone(),
                 commit: 0,
             },
-            crashes: self.crashes,
-            answered: self.next_request,
+            crashes: promises.crashes.clone(),
+            answered: promises.next_request,
             space,
             ..Volatile::default()
         };
-        if self.last_normal < self.view {
+        if promises.last_normal < promises.view {
             let (started, logs) = (me.into(), BTreeMap::new());
             volatile.status = Status::ViewChange { started, logs };
         }
-        while volatile.execute_next(commit).is_some() {}
-        volatile
+        while volatile.execute_next(self.log.commit).is_some() {}
+        Some(volatile)
     }
 }
 

@@ -82,7 +82,7 @@ impl Init {
         let directory = &self.directory;
         let unusable = |error| ConfigError::File(directory.clone(), error);
         fs::create_dir_all(directory).map_err(unusable)?;
-        if fs::read_dir(directory).map_err(unusable)?.next().is_some() {
+        if entries(directory).map_err(unusable)?.next().is_some() {
             let mistake = format!("{} is not empty: name a new directory", directory.display());
             return Err(Failure::Invalid(mistake));
         }
@@ -159,9 +159,15 @@ pub(super) const MOVE_ADVICE: &str = "\
 For a node N on another host, move nN.toml, nN.key and the directory nN there. The
 directory must outlive the process: the others refuse a node that starts from an older copy.";
 
+/// The entries of a directory, apart from the one that a new file system has at its root.
+fn entries(directory: &Path) -> std::io::Result<impl Iterator<Item = fs::DirEntry>> {
+    let entries = fs::read_dir(directory)?.flatten();
+    Ok(entries.filter(|entry| entry.file_name() != "lost+found"))
+}
+
 /// Removes the files of an `init` that has failed.
 fn empty(directory: &Path) {
-    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+    for entry in entries(directory).into_iter().flatten() {
         let _ = fs::remove_file(entry.path()).or_else(|_| fs::remove_dir_all(entry.path()));
     }
 }

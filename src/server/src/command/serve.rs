@@ -1,15 +1,17 @@
 //! The command `serve`.
 
-use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
+use std::sync::mpsc::{Receiver, channel};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
+use std::{fs, io};
 
 use clap::Args;
 use quorate_journal::{Directory, Problem, Start};
-use signal_hook::consts::{SIGINT, SIGTERM, SIGXFSZ};
+use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGXFSZ};
 use signal_hook::iterator::Signals;
+use signal_hook::low_level::emulate_default_handler;
 use socket2::{Domain, Socket, Type};
 use tracing::level_filters::LevelFilter;
 use tracing_appender::non_blocking::{NonBlockingBuilder, WorkerGuard};
@@ -26,6 +28,8 @@ use crate::service::Service;
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 /// The time in which the client port writes the node's last replies, before the process ends.
 const LAST_REPLIES: Duration = Duration::from_millis(50);
+/// Signals within this time of the first count as one. A terminal and a script may each send theirs.
+const SAME_SIGNAL: Duration = Duration::from_secs(5);
 /// The connections that wait to be accepted. A client whose handshake is dropped loses a second.
 const BACKLOG: i32 = 4096;
 
@@ -69,8 +73,7 @@ impl Serve {
         // With a handler, a write beyond `ulimit -f` fails with an error that the node can report.
         // Without one, the signal kills the process.
         let _ = signal_hook::flag::register(SIGXFSZ, Arc::default());
-        // A boot counts as a start, and may use up what the last clean stop has saved. So the ports
-        // and the signals are taken before it, and any later failure ends in a clean stop.
+        // A recovery may take long, so a busy port is reported before it.
         let clients = Reserved::bind(address, "this node's `clients` in the config files")
             .map_err(|failure| already_running(&config).unwrap_or(failure))?;
         let scrapers = metrics_address
@@ -141,16 +144,32 @@ fn cannot_start(error: io::Error) -> Failure {
     Failure::Failed(format!("cannot start: {error}"))
 }
 
-/// Keeps the first SIGTERM or SIGINT for a clean stop.
-fn catch_signals() -> io::Result<Signals> {
-    let signals = Signals::new([SIGTERM, SIGINT])?;
-    // If the disk hangs, so does the stop. A second signal then ends the process at once.
-    let is_stopping = Arc::default();
-    for signal in [SIGTERM, SIGINT] {
-        signal_hook::flag::register_conditional_default(signal, Arc::clone(&is_stopping))?;
-        signal_hook::flag::register(signal, Arc::clone(&is_stopping))?;
-    }
-    Ok(signals)
+/// Returns a channel that gets the first signal to stop. If the disk hangs, so does the stop, so a
+/// further signal after [`SAME_SIGNAL`] ends the process at once.
+fn catch_signals() -> io::Result<Receiver<()>> {
+    let hangup = (!is_ignored(SIGHUP)).then_some(SIGHUP);
+    let mut signals = Signals::new([SIGTERM, SIGINT].into_iter().chain(hangup))?;
+    let (stop, stops) = channel();
+    thread::Builder::new()
+        .name("signals".into())
+        .spawn(move || {
+            signals.forever().next();
+            let first = Instant::now();
+            let _ = stop.send(());
+            for signal in signals.forever().filter(|_| first.elapsed() > SAME_SIGNAL) {
+                let _ = emulate_default_handler(signal);
+            }
+        })?;
+    Ok(stops)
+}
+
+/// True if the parent has set a signal to be ignored, as `nohup` does. To ask `sigaction` would need
+/// unsafe code.
+fn is_ignored(signal: i32) -> bool {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let mask = mask.and_then(|digits| u128::from_str_radix(digits.trim(), 16).ok());
+    mask.is_some_and(|mask| mask >> (signal - 1) & 1 == 1)
 }
 
 /// Lines wait in a queue, and are dropped if it is full, so that a reader that stalls does not
@@ -184,7 +203,7 @@ fn watch(node: &Node) {
 
 fn start_threads(
     port: &Arc<Port>,
-    mut signals: Signals,
+    signals: Receiver<()>,
     clients: TcpListener,
     scrapers: Option<TcpListener>,
 ) -> io::Result<()> {
@@ -194,13 +213,13 @@ fn start_threads(
         builder.spawn(move || work(port)).map(drop)
     };
     let stop_on_signal = move |port: Arc<Port>| {
-        signals.forever().next();
+        let _ = signals.recv();
         tracing::info!("stopping");
         // The main thread reports the outcome.
         let _ = port.node.running.shutdown();
     };
     spawn("status", Box::new(|port| watch(&port.node)))?;
-    spawn("signals", Box::new(stop_on_signal))?;
+    spawn("stop", Box::new(stop_on_signal))?;
     if let Some(listener) = scrapers {
         spawn(
             "metrics",

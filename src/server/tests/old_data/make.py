@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Writes sample clusters with an earlier server: make.py PROGRAM ARCHIVE."""
+"""Writes sample clusters with an earlier server: make.py PROGRAM ARCHIVE [SAMPLE...]."""
 
 import json
 import random
@@ -125,6 +125,10 @@ def compact(cluster: Cluster) -> None:
     cluster.write(Step(0, "DEL filler"))
 
 
+def kill_n0(cluster: Cluster) -> None:
+    cluster.nodes[0].kill()
+
+
 @dataclass(frozen=True)
 class Sample:
     """The flags of `init`, the number of nodes, the commands that write, and those that read."""
@@ -185,7 +189,7 @@ SAMPLES = {
     ),
     "raft-snapshot": Sample("raft --set snapshot_entries=5", 3, *redis(0, 1, 2), compact),
     "pbft": Sample("pbft", 4, *counted(redis(0)), compact),
-    # This protocol kept its data only in memory.
+    # In commit 42eea52e this protocol kept its data only in memory.
     "vsr": Sample("vsr", 3, [Step(0, "CALL Put k blue")], []),
     "quorum_register": Sample("quorum_register", 3, *redis(0, 1, 2)),
     "database": Sample("database", 3, *redis(0, 1, 2)),
@@ -244,6 +248,9 @@ SAMPLES = {
         *keys("CALL Update", "CALL Read", [0, 1], "CALL Update {} null", "null"),
     ),
     "strong_store": Sample("strong_store", 3, *calls(ANY)),
+    "vsr-stopped": Sample("vsr", 3, *calls(0, 1, 2)),
+    "vsr-all-killed": Sample("vsr", 3, [Step(0, "CALL Put k blue")], []),
+    "vsr-one-killed": Sample("vsr", 3, *calls(1, 2), kill_n0),
 }
 
 
@@ -271,18 +278,19 @@ def make(sample: Sample, cluster: Cluster, how: signal.Signals) -> None:
 
 
 def main() -> None:
-    if len(sys.argv) != 3:
+    if len(sys.argv) < 3:
         sys.exit(__doc__)
-    program, archive = (Path(word).resolve() for word in sys.argv[1:])
+    program, archive = (Path(word).resolve() for word in sys.argv[1:3])
+    names = sys.argv[3:] or list(SAMPLES)
     with tempfile.TemporaryDirectory() as temporary:
-        for number, (name, sample) in enumerate(SAMPLES.items()):
+        for name in names:
             print(name, flush=True)
             directory = Path(temporary, name)
             directory.mkdir()
-            how = signal.SIGKILL if number % 2 else signal.SIGTERM
-            make(sample, Cluster(program, directory), how)
+            how = signal.SIGKILL if list(SAMPLES).index(name) % 2 else signal.SIGTERM
+            make(SAMPLES[name], Cluster(program, directory), how)
         with tarfile.open(archive, "w:xz") as tar:
-            for name in SAMPLES:
+            for name in names:
                 tar.add(Path(temporary, name), name)
 
 

@@ -17,5 +17,6 @@ mod pipelines;
 mod quota;
 mod raft_node;
 mod redis_rs;
+mod restores;
 mod saved_files;
 mod stops;

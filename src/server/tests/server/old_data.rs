@@ -1,4 +1,4 @@
-//! The clusters that an earlier server wrote open whole. `../old_data/README.md` describes them.
+//! The clusters that earlier servers wrote open whole. `../old_data/README.md` describes them.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -10,11 +10,9 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::cluster::{Cluster, eventually, free_address};
+use crate::peers::await_health;
 
-const ARCHIVE: &str = concat!(
-    env!("CARGO_MANIFEST_DIR"),
-    "/tests/old_data/42eea52e.tar.xz"
-);
+const ARCHIVES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/old_data");
 
 /// The file `sample.json`.
 #[derive(Deserialize)]
@@ -33,11 +31,12 @@ struct Read {
     reply: String,
 }
 
-/// Unpacks the samples with these names, or all if there is no name.
-fn unpack(names: &[&str]) -> TempDir {
+/// Unpacks the samples of a commit that have these names, or all if there is no name.
+fn unpack(commit: &str, names: &[&str]) -> TempDir {
     let directory = TempDir::new().unwrap();
     let mut tar = Command::new("tar");
-    tar.args(["-xJf", ARCHIVE]).args(names);
+    let archive = format!("{ARCHIVES}/{commit}.tar.xz");
+    tar.args(["-xJf", &archive]).args(names);
     assert!(tar.current_dir(&directory).status().unwrap().success());
     directory
 }
@@ -86,20 +85,40 @@ fn assert_whole(name: &str, cluster: &Cluster, sample: &Sample) {
     }
 }
 
-#[test]
-fn the_data_of_every_protocol_is_read_back() {
-    let samples = unpack(&[]);
+/// Checks all samples of a commit, and returns their protocols.
+fn read_back(commit: &str) -> BTreeSet<String> {
+    let samples = unpack(commit, &[]);
     let entries: Vec<_> = fs::read_dir(&samples).unwrap().flatten().collect();
     let mut protocols = BTreeSet::new();
     for entry in entries {
         let name = entry.file_name().into_string().unwrap();
         let (mut cluster, sample) = start(&entry.path());
         protocols.insert(cluster.config(0).protocol);
-        assert_eq!(sample.reads.is_empty(), name == "vsr");
-        assert_whole(&name, &cluster, &sample);
-        restart(&mut cluster, &sample);
-        assert_whole(&name, &cluster, &sample);
+        let had_no_log = ["vsr", "vsr-all-killed"].contains(&&*name);
+        assert_eq!(sample.reads.is_empty(), had_no_log);
+        for _ in 0..2 {
+            assert_whole(&name, &cluster, &sample);
+            if had_no_log {
+                let words = |id| format!("n{id}: it lost its log");
+                (0..3).for_each(|id| cluster.expect("status --config c/n0.toml", 1, &words(id)));
+            } else if name == "vsr-one-killed" {
+                await_health(&cluster);
+            }
+            restart(&mut cluster, &sample);
+        }
     }
+    protocols
+}
+
+#[test]
+fn the_data_of_commit_59953e41_is_read_back() {
+    let protocols = ["database", "pbft", "quorum_register", "raft", "vsr"];
+    assert!(read_back("59953e41").iter().eq(protocols));
+}
+
+#[test]
+fn the_data_of_every_protocol_is_read_back() {
+    let protocols = read_back("42eea52e");
     let services = quorate::server::built_in::services();
     let served = services.iter().map(|service| service.name().to_owned());
     assert_eq!(protocols, served.collect());
@@ -109,7 +128,7 @@ fn the_data_of_every_protocol_is_read_back() {
 #[test]
 fn the_changed_members_of_raft_are_kept() {
     let names = ["raft-members", "raft-members-snapshot"];
-    let samples = unpack(&names);
+    let samples = unpack("42eea52e", &names);
     for name in names {
         let (mut cluster, sample) = start(&samples.path().join(name));
         assert!(cluster.config(2).peer(3).is_none());

@@ -8,7 +8,7 @@ use crate::cluster::{Cluster, eventually, free_address};
 const STATUS: &str = "status --config c/n0.toml";
 
 /// Replaces one directory of the cluster with a copy of another.
-fn copy(cluster: &Cluster, from: &str, to: &str) {
+pub(crate) fn copy(cluster: &Cluster, from: &str, to: &str) {
     let _ = fs::remove_dir_all(cluster.path(to));
     let mut command = Command::new("cp");
     command

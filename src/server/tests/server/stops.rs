@@ -1,6 +1,7 @@
-//! Clean stops: Raft's leader hands over, and `vsr` keeps its log, which must fit a message.
+//! Stops: a node answers what it has taken, Raft's leader hands over, and `vsr` keeps its log.
 
 use std::net::{TcpListener, UdpSocket};
+use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
@@ -8,12 +9,16 @@ use quorate::server::Failure;
 use quorate::server::client::Client;
 use quorate::server::config::Config;
 
-use crate::cluster::{Cluster, PATIENCE, eventually, free_address};
+use crate::cluster::{Cluster, PATIENCE, QUORATE, eventually, free_address};
 
 const STATUS: &str = "status --config c/n0.toml";
 
-fn stop(cluster: &mut Cluster, id: u64) {
+pub(crate) fn stop(cluster: &mut Cluster, id: u64) {
     cluster.signal(id, "TERM");
+    await_clean_end(cluster, id);
+}
+
+fn await_clean_end(cluster: &mut Cluster, id: u64) {
     let mut process = cluster.nodes.remove(&id).unwrap();
     let status = eventually("the node stops", || process.0.try_wait().unwrap());
     assert!(status.success(), "{}", cluster.log(id));
@@ -88,7 +93,7 @@ fn under_load(cluster: &mut Cluster, faults: impl FnOnce(&mut Cluster)) {
 }
 
 #[test]
-fn vsr_serves_its_data_after_all_nodes_stop_cleanly_but_not_after_all_are_killed() {
+fn vsr_serves_its_data_after_all_nodes_stop_cleanly_and_after_all_are_killed() {
     let mut cluster = Cluster::start(3, "--protocol vsr");
     for (id, sum) in (0..3).zip(1..) {
         assert_eq!(increment(&cluster.config(id)), Ok(sum));
@@ -98,31 +103,52 @@ fn vsr_serves_its_data_after_all_nodes_stop_cleanly_but_not_after_all_are_killed
     assert_eq!(increment(&cluster.config(0)), Ok(4));
     await_health(&cluster);
 
-    // The log of the last clean stop lacks that increment, and must not come back.
-    (0..3).for_each(|id| cluster.kill(id));
-    for _ in 0..2 {
+    for sum in 5..=6 {
+        (0..3).for_each(|id| cluster.kill(id));
         (0..3).for_each(|id| cluster.serve(id));
-        for id in 0..3 {
-            cluster.expect(STATUS, 1, &format!("n{id}: it lost its log"));
-        }
-        (0..3).for_each(|id| stop(&mut cluster, id));
+        assert_eq!(increment(&cluster.config(1)), Ok(sum));
     }
+    await_health(&cluster);
 }
 
 #[test]
-fn vsr_recovers_a_node_that_was_stopped_during_its_recovery() {
+fn vsr_says_that_it_lacks_a_majority_and_serves_once_it_has_one() {
     let mut cluster = Cluster::start(3, "--protocol vsr");
     assert_eq!(increment(&cluster.config(1)), Ok(1));
     cluster.kill(0);
     stop(&mut cluster, 1);
     await_obstacle(&cluster, "a majority of the replicas runs");
     cluster.serve(0);
-    cluster.expect(STATUS, 1, "n0: it lost its log");
-    stop(&mut cluster, 0);
-    stop(&mut cluster, 2);
+    assert_eq!(increment(&cluster.config(0)), Ok(2));
+}
+
+#[test]
+fn a_hangup_is_a_clean_stop_and_a_second_signal_changes_nothing() {
+    let mut cluster = Cluster::start(3, "--protocol vsr");
+    assert_eq!(increment(&cluster.config(1)), Ok(1));
+    for (id, signals) in (0..).zip([&["HUP"][..], &["INT", "TERM"], &["HUP", "INT", "TERM"]]) {
+        // A paused process gets them all at once.
+        cluster.signal(id, "STOP");
+        signals.iter().for_each(|name| cluster.signal(id, name));
+        cluster.signal(id, "CONT");
+        await_clean_end(&mut cluster, id);
+    }
     (0..3).for_each(|id| cluster.serve(id));
     assert_eq!(increment(&cluster.config(0)), Ok(2));
-    await_health(&cluster);
+}
+
+#[test]
+fn a_node_under_nohup_outlives_its_terminal() {
+    let mut cluster = Cluster::init(1, "");
+    let mut nohup = Command::new("nohup");
+    nohup.args([QUORATE, "serve", "--config"]);
+    nohup.arg(cluster.path("n0.toml"));
+    cluster.spawn(0, nohup);
+    for sum in 1..=20 {
+        cluster.signal(0, "HUP");
+        assert_eq!(increment(&cluster.config(0)), Ok(sum));
+    }
+    stop(&mut cluster, 0);
 }
 
 #[test]
@@ -182,7 +208,6 @@ fn vsr_refuses_requests_while_its_log_still_fits_a_recovery_and_a_view_change() 
         }
     };
     assert_full(&cluster);
-    // A primary that is killed recovers only after a view change.
     cluster.kill(0);
     cluster.serve(0);
     assert_full(&cluster);
@@ -261,7 +286,7 @@ fn raft_stops_without_a_successor_and_status_says_that_no_node_leads() {
     cluster.expect(STATUS, 1, &format!("n{last}: it knows no leader"));
 }
 
-/// A replica writes nothing while it runs, so no flush would notice.
+/// An idle replica writes nothing, so no flush would notice.
 #[test]
 fn a_replica_of_vsr_stops_when_its_directory_is_moved() {
     let cluster = Cluster::start(3, "--protocol vsr");

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use quorate_journal::{Directory, FileName, Fill, Journal, ReadSeek, Start, Storage};
 use quorate_machine::NodeId;
+use quorate_udp::rollback_guard::{Challenge, Greeting, SignedToken, Token};
 use quorate_udp::{
     Clock, EventLoop, Handle, Io, Options, Received, Statistics, Stop, Transport, Unsendable,
 };
@@ -25,6 +26,8 @@ thread_local! {
     pub(crate) static EFFECTS: RefCell<Vec<Effect>> = RefCell::default();
     /// The messages that the next turn receives from n1.
     pub(crate) static INBOX: RefCell<Vec<Vec<u8>>> = RefCell::default();
+    /// The greetings of n1, which stores each token that it is offered, and writes nothing itself.
+    static GREETINGS: RefCell<Vec<Greeting>> = RefCell::default();
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -72,7 +75,11 @@ impl Harness {
             clock: Box::new(Outside),
             seed,
         };
-        let (handle, node) = deployment().boot(&options, io).unwrap();
+        let (handle, mut node) = deployment().boot(&options, io).unwrap();
+        // This opens the link to n1.
+        let inbox = INBOX.take();
+        node.turn().unwrap();
+        INBOX.set(inbox);
         EFFECTS.take();
         Self {
             events: handle.events().unwrap(),
@@ -124,6 +131,25 @@ impl Harness {
     }
 }
 
+fn reply_to(greeting: Greeting) -> Greeting {
+    let known = SignedToken {
+        token: greeting.mine,
+        ..SignedToken::default()
+    };
+    Greeting {
+        challenge: Challenge { start: 1, round: 1 },
+        // The node's first greeting precedes the round in which it meets n1.
+        echo: Some(Challenge {
+            round: 1,
+            ..greeting.challenge
+        }),
+        yours: greeting.offer.unwrap_or(known),
+        mine: Token::default(),
+        offer: None,
+        wants_reply: false,
+    }
+}
+
 struct Outside;
 
 impl Clock for Outside {
@@ -136,6 +162,10 @@ impl Clock for Outside {
 
 impl Transport for Outside {
     fn send(&mut self, to: NodeId, message: &[u8]) -> Result<(), Unsendable> {
+        if let Some(greeting) = Greeting::from_bytes(message) {
+            GREETINGS.with_borrow_mut(|greetings| greetings.push(reply_to(greeting)));
+            return Ok(());
+        }
         // No pause comes before this, since it would excuse a timer that starts too late.
         SEEN.with_borrow_mut(|all| all.push((now(), Seen::Sent(message.into()))));
         maybe_pause();
@@ -146,6 +176,9 @@ impl Transport for Outside {
     fn flush(&mut self) {}
 
     fn receive(&mut self, deliver: &mut dyn FnMut(Received<'_>)) -> io::Result<()> {
+        for greeting in GREETINGS.take() {
+            deliver(Received::Message(NodeId(1), &greeting.to_bytes()));
+        }
         for message in INBOX.take() {
             see(Seen::Taken);
             deliver(Received::Message(NodeId(1), &message));
@@ -203,6 +236,10 @@ impl Storage for Disk {
 
     fn create(&mut self, name: FileName, fill: Fill<'_>) -> io::Result<()> {
         self.0.create(name, fill)
+    }
+
+    fn trim(&mut self, name: FileName, length: u64) -> io::Result<()> {
+        self.0.trim(name, length)
     }
 
     fn remove(&mut self, name: FileName) -> io::Result<()> {

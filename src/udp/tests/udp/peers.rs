@@ -1,4 +1,4 @@
-//! The earlier starts and the names of peers, on real sockets and disks.
+//! Rollbacks, and the names of peers, on real sockets and disks.
 
 use std::path::Path;
 use std::process::Command;
@@ -8,7 +8,7 @@ use quorate_machine::NodeId;
 use quorate_udp::{Handle, Options, Stop, Udp};
 use tempfile::TempDir;
 
-use crate::scripted_machine::{Event, ScriptedMachine, deployment, reply, send};
+use crate::scripted_machine::{Action, Event, ScriptedMachine, deployment, reply, send};
 use crate::{PATIENCE, add_keys, cluster, ms};
 
 type Node = Handle<ScriptedMachine>;
@@ -45,7 +45,8 @@ fn assert_reaches(sender: &Node, receiver: &Node) {
     let events = receiver.events().unwrap();
     receiver.call(vec![reply()]).wait().unwrap();
     let has_arrived = |_| {
-        let actions = vec![send(receiver.id().0, "hi"), reply()];
+        let write = Action::Store(fastrand::u64(..));
+        let actions = vec![write, send(receiver.id().0, "hi"), reply()];
         sender.call(actions).wait().unwrap();
         thread::sleep(ms(10));
         events
@@ -103,22 +104,64 @@ fn starts_that_a_peer_has_missed_and_a_backup_of_all_nodes_are_accepted() {
     run_both(&options);
 }
 
+/// Waits until `node` has committed something, which an idle node does only to store a token.
+fn await_commit(node: &Node, after: u64) -> u64 {
+    let commits = || {
+        thread::sleep(ms(10));
+        let statistics = node.inspect(|_, statistics| statistics).wait().unwrap();
+        statistics.journal.commits
+    };
+    let counts = std::iter::repeat_with(commits);
+    let mut counts = counts.take((PATIENCE.as_millis() / 10).try_into().unwrap());
+    counts.find(|count| *count > after).unwrap()
+}
+
+/// Ends a node as a crash does, without a last offer.
+fn crash(node: Node) {
+    node.inspect(|_, _| panic!("a crash")).wait().unwrap_err();
+    node.join().unwrap_err();
+}
+
 #[test]
-fn a_directory_from_a_release_without_tokens_is_guarded_from_its_first_start() {
-    let folder = TempDir::new().unwrap();
-    let options = bootstrap(&folder, false);
-    for options in &options {
-        fs::remove_dir_all(options.data.join("starts")).unwrap();
+fn a_copy_of_a_running_node_is_refused_once_the_node_has_answered_from_a_later_state() {
+    for has_keys in [false, true] {
+        let folder = TempDir::new().unwrap();
+        let options = bootstrap(&folder, has_keys);
+        let [old, latest] = ["old", "latest"].map(|name| folder.path().join(name));
+        let [n0, n1] = [0, 1].map(|id| start(&options[id]));
+        let write = |value| vec![Action::Store(value), send(0, "stored"), reply()];
+        n1.call(write(1)).wait().unwrap();
+        let commits = await_commit(&n0, 0);
+        copy(&options[1].data, &old);
+        // No message follows this one, so only a timer can offer its token.
+        n1.call(write(2)).wait().unwrap();
+        await_commit(&n0, commits);
+        crash(n1);
+        copy(&options[1].data, &latest);
+
+        restore(&old, &options[1].data);
+        let stop = start(&options[1]).join();
+        assert!(matches!(stop, Err(Stop::RolledBack(NodeId(0)))));
+        restore(&latest, &options[1].data);
+        assert_reaches(&start(&options[1]), &n0);
     }
-    let old = folder.path().join("old");
-    copy(&options[1].data, &old);
+}
+
+#[test]
+fn a_copy_that_has_all_writes_is_accepted_whatever_has_run_since() {
+    let folder = TempDir::new().unwrap();
+    let options = bootstrap(&folder, true);
+    let complete = folder.path().join("complete");
     run_both(&options);
-    restore(&old, &options[1].data);
-    let _n0 = start(&options[0]);
-    assert!(matches!(
-        start(&options[1]).join(),
-        Err(Stop::RolledBack(_))
-    ));
+    copy(&options[1].data, &complete);
+    let n0 = start(&options[0]);
+    for _ in 0..2 {
+        let n1 = start(&options[1]);
+        n1.call(vec![send(0, "no write"), reply()]).wait().unwrap();
+        assert_reaches(&n0, &n1);
+    }
+    restore(&complete, &options[1].data);
+    assert_reaches(&start(&options[1]), &n0);
 }
 
 #[test]

@@ -53,7 +53,7 @@ fn vsr_fills_a_datagram_with_exactly_the_acknowledged_requests_and_keeps_them() 
 
     nodes.clear();
     nodes = start_all(&vsr, &options);
-    // A panic on its thread ends the primary as a crash does, so it must recover in a new view.
+    // A panic on its thread ends the primary as a crash does.
     let crash = nodes[0].inspect(|_, _| panic!("a crash")).wait();
     assert_eq!(crash, Err::<(), _>(CallError::Unknown));
     nodes[0].join().unwrap_err();
@@ -63,6 +63,25 @@ fn vsr_fills_a_datagram_with_exactly_the_acknowledged_requests_and_keeps_them() 
         let sum = node.inspect(|state, _| state.volatile.store.get("n").cloned());
         assert_eq!(sum.wait(), Ok(Some(accepted.to_string())));
     }
+}
+
+/// Each answer renews the second for which a stop waits, so only a stalled machine loses one.
+#[test]
+fn a_replica_of_vsr_that_is_shut_down_first_answers_what_it_has_taken() {
+    let folder = TempDir::new().unwrap();
+    let options = cluster(3, folder.path());
+    let vsr = Deployment::protocol("vsr", &Vsr::default());
+    let mut nodes = bootstrap_all(&vsr, &options);
+    let get = || Operation::Get { key: "k".into() };
+    let is_all_answered = |id: usize| {
+        nodes[id].call(get()).wait().unwrap();
+        let calls: Vec<_> = (0..50).map(|_| nodes[id].call(get())).collect();
+        nodes[id].shutdown().unwrap();
+        assert_eq!(nodes[id].call(get()).wait(), Err(CallError::Stopped));
+        nodes[id] = vsr.start(&options[id], Udp::bind).unwrap();
+        calls.into_iter().all(|call| call.wait().is_ok())
+    };
+    assert!((0..3).any(is_all_answered));
 }
 
 #[test]

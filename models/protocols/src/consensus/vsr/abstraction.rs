@@ -2,7 +2,7 @@
 //!
 //! The code numbers a replica's boots from 1, and increments the number at the restart. The
 //! specification numbers them from 0, and increments it at the crash. So a replica that is down is
-//! already recovering. But one that has stopped cleanly is only paused, in the state that it saved.
+//! already recovering. But one with a log on its disk is only paused, in the state that it stored.
 //!
 //! A [`View`] is called `out` here, since the protocol has views of its own.
 
@@ -66,11 +66,6 @@ fn vector_value(crashes: &CrashVector) -> Value {
 fn next_vector(node: NodeId, durable: &Durable) -> CrashVector {
     let has_booted = durable.boots > 0;
     CrashVector::from_iter(has_booted.then_some((node, durable.boots + 1)))
-}
-
-/// The state in which a replica that is down will resume, if it has stopped cleanly.
-pub(super) fn resumed(node: NodeId, durable: &Durable) -> Option<Volatile> {
-    Some(durable.saved.clone()?.into_volatile(node, None))
 }
 
 fn ticket_value(client: NodeId, number: RequestNumber) -> Value {
@@ -165,8 +160,8 @@ impl VsrAbstraction {
         for state in [&step.before, &step.after] {
             vectors.extend(state.volatile.map(|volatile| volatile.crashes.clone()));
             vectors.push(next_vector(step.node, state.durable));
-            let saved = state.durable.saved.as_ref();
-            vectors.extend(saved.map(|saved| saved.crashes.clone()));
+            let promises = state.durable.promises.as_ref();
+            vectors.extend(promises.map(|promises| promises.crashes.clone()));
         }
         for (_, message) in step.received.iter().chain(&step.sent) {
             if let Message::StartViewChange { crashes, .. }
@@ -175,9 +170,12 @@ impl VsrAbstraction {
                 vectors.push(crashes.clone());
             }
         }
-        let resumed = resumed(step.node, step.after.durable);
-        let after = step.after.volatile.or(resumed.as_ref());
-        let mut trail = after.map_or_default(|volatile| trail_of(&volatile.log));
+        let stored = &step.after.durable.log;
+        let mut trail = match step.after.volatile {
+            Some(volatile) => trail_of(&volatile.log),
+            None if step.after.durable.promises.is_some() => trail_of(stored),
+            None => Trail::default(),
+        };
         let ahead = step.before.volatile.map_or(0, |client| client.calls.len());
         trail.called = step
             .call
@@ -270,7 +268,10 @@ impl Abstraction for VsrAbstraction {
 
     fn state(&self, state: &StateRef<'_, Replica>, out: &mut View<'_>) {
         let boots = state.durable.boots;
-        let resumed = resumed(self.me, state.durable);
+        let is_down = state.volatile.is_none();
+        let resumed = is_down
+            .then(|| state.durable.resumed(self.me, None))
+            .flatten();
         if let Some(volatile) = state.volatile.or(resumed.as_ref()) {
             out.local("boot", boot_value(boots));
             out.local("crashes", vector_value(&volatile.crashes));

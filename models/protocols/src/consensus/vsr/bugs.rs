@@ -7,14 +7,14 @@ use quorate_machine::handle;
 use quorate_machine::protocol::{Answer, Member, Numbered};
 use quorate_protocols::consensus::vsr::{Message, Status, Timer, Vsr};
 
-use super::limits::{clean_stops, views};
-use super::prefixes::{after_all_stopped, after_forgotten_proposal, after_stale_vote};
+use super::limits::views;
+use super::prefixes::{after_forgotten_proposal, after_stale_vote};
 use super::properties::{
     FITS, LIVENESS, PATIENCE, REFUSALS, SURVIVE, has_majority, model, with_lasting_partitions,
 };
 use super::{
-    Model, VsrBounds, all_stopping, at_primary, by_majority, one_change, quiet_views, small_log,
-    two_clients,
+    Model, VsrBounds, all_crashing, at_primary, by_majority, on_disk, one_change, quiet_views,
+    small_log, two_clients,
 };
 use crate::common::prelude::*;
 use crate::common::properties::{LINEARIZABLE, SERVES_WHILE_PARTITION};
@@ -24,7 +24,8 @@ pub(super) fn add(suite: &mut Suite) {
     of_view_changes(suite);
     of_requests(suite);
     of_liveness(suite);
-    of_stops_and_limits(suite);
+    of_the_disk(suite);
+    of_limits(suite);
 }
 
 /// The paper assumes at most f simultaneous failures, so a counterexample must not rely on more.
@@ -258,37 +259,44 @@ fn of_liveness(suite: &mut Suite) {
         .breaks(SERVES_WHILE_PARTITION, one_change(3).set(by_majority));
 }
 
-fn of_stops_and_limits(suite: &mut Suite) {
-    suite
-        .table(with_majority)
-        .bug(
-            "keeps-saved-log",
-            "the log of a clean stop stays on disk, and is trusted after a later crash",
-        )
-        .changes("on_start")
-        .after_step(|node| {
-            if node.state.durable.saved.is_none() {
-                node.state
-                    .durable
-                    .saved
-                    .clone_from(&node.before.durable.saved);
-            }
-        })
-        .after_boot(|node| node.durable.saved.clone_from(&node.before.saved))
-        .breaks(SURVIVE, one_change(3).crashes_of(N2, 2).limit(clean_stops));
-
+fn of_the_disk(suite: &mut Suite) {
     let mut table = suite.table(model);
-    let full_log = || quiet_views(two_clients(), 1).set(small_log);
     table
         .bug(
-            "ignores-saved-log",
-            "as in the paper, a replica must recover after a clean stop too",
+            "acknowledges-before-writing",
+            "a replica writes a request to its disk only once it is committed",
         )
-        .changes("on_start")
-        .before_boot(|disk| disk.saved = None)
-        .breaks(RETURNS, all_stopping())
-        .with(|model| after_all_stopped(model).returns_within(PATIENCE))
-        .long();
+        .changes("store")
+        .before_boot(|disk| disk.log.requests.truncate(disk.log.commit))
+        .reads_obsolete_messages()
+        .breaks(SURVIVE, one_change(3).crashes(1).set(on_disk));
+    table
+        .bug(
+            "view-not-written",
+            "a replica that restarts during a view change returns to the view that it gave up",
+        )
+        .changes("store")
+        .before_boot(|disk| {
+            if let Some(promises) = &mut disk.promises {
+                promises.view = promises.last_normal;
+            }
+        })
+        .reads_obsolete_messages()
+        .breaks(SURVIVE, one_change(3).crashes(1).set(on_disk));
+    table
+        .bug(
+            "request-number-reused",
+            "after a restart, a client gives a new request the number of an earlier one",
+        )
+        .changes("store")
+        .after_boot(|node| node.volatile.answered = 0)
+        .reads_obsolete_messages()
+        .breaks(LINEARIZABLE, all_crashing().crashes(1));
+}
+
+fn of_limits(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    let full_log = || quiet_views(two_clients(), 1).set(small_log);
     table
         .bug(
             "overfills-log",

@@ -6,7 +6,9 @@
 use quorate_checker::calls::ModelOf;
 use quorate_checker::prefix::{N0, N1, N2};
 use quorate_machine::protocol::Member;
-use quorate_protocols::consensus::vsr::{ENVELOPE_BYTES, Message, Request, ViewChanges, Vsr};
+use quorate_protocols::consensus::vsr::{
+    ENVELOPE_BYTES, Message, Request, Storage, ViewChanges, Vsr,
+};
 use quorate_protocols::values::kv::Operation;
 
 mod abstraction;
@@ -20,11 +22,11 @@ mod state_view;
 pub use abstraction::SPECIFICATION;
 
 use crate::common::prelude::*;
-use limits::{Limits, clean_stops, no_heartbeats, views};
-use prefixes::{after_all_stopped, after_overlap, after_stale_vote};
+use limits::{Limits, no_heartbeats, views};
+use prefixes::{after_overlap, after_stale_vote};
 use properties::{
-    LOG_BYTES_MAX, PATIENCE, giving_up_a_view, keeping_an_operation, model,
-    replying_after_a_restart, with_lasting_partitions,
+    LOG_BYTES_MAX, crashing_all, crashing_in_a_view_change, giving_up_a_view, keeping_an_operation,
+    model, replying_after_a_restart, with_lasting_partitions,
 };
 
 type Model = ModelOf<Vsr>;
@@ -32,8 +34,8 @@ type VsrBounds = BoundsOf<Vsr, Limits>;
 
 /// Viewstamped Replication, with its models and seeded bugs.
 pub fn protocol() -> Suite {
-    let summary = "Viewstamped Replication: a replicated log in memory, with two errors of the \
-                   paper corrected";
+    let summary = "Viewstamped Replication: a replicated log that needs no disk, with two errors of \
+                   the paper corrected";
     let mut suite = Suite::named("vsr", summary)
         .source("src/protocols/src/consensus/vsr.rs")
         .keywords(&[
@@ -76,11 +78,15 @@ fn one_change(replicas: usize) -> VsrBounds {
     quiet_views(at_primary(replicas, 1), 1)
 }
 
-/// The bounds for [`after_all_stopped`].
-fn all_stopping() -> VsrBounds {
-    quiet_views(at_primary(3, 2), 0)
-        .crashes(3)
-        .limit(clean_stops)
+/// The log is on disk, as in `quorate serve`.
+fn on_disk(replica: &mut Member<Vsr>) {
+    replica.protocol.storage = Storage::Disk;
+}
+
+/// Two requests at a backup, while all three replicas crash.
+fn all_crashing() -> VsrBounds {
+    let at_backup = nodes(3).client_at(N1, increments(2));
+    quiet_views(at_backup, 0).crashes(3).set(on_disk)
 }
 
 /// View changes begin as in `quorate serve`.
@@ -142,20 +148,20 @@ fn models(suite: &mut Suite) {
         .holds("two-crashes", one_change(3).crashes(2))
         .by_subsumption()
         .long();
-    let stopping = || one_change(3).limit(clean_stops);
     table
-        .holds("clean-stops", stopping().crashes_of(N2, 2))
+        .holds("disk-all-crash", all_crashing())
+        .with(crashing_all)
+        .by_subsumption();
+    table
+        .holds("disk-view-change", one_change(3).crashes(3).set(on_disk))
+        .with(|model| crashing_in_a_view_change(crashing_all(model)))
+        .by_subsumption();
+    let deployed = one_change(3).crashes(3).set(on_disk).set(by_majority);
+    table
+        .holds("disk-by-majority", deployed)
+        .with(|model| crashing_in_a_view_change(crashing_all(model)))
         .by_subsumption()
         .long();
-    table
-        .holds("primary-stops", stopping().crashes_of(N0, 1))
-        .by_subsumption()
-        .long();
-    table
-        .holds("all-stopped", all_stopping())
-        .about("begins when a call is committed and all replicas have stopped")
-        .with(|model| after_all_stopped(model).returns_within(PATIENCE))
-        .with(|model| without_forwarding(model).never(TransitionKind::CRASH));
     table
         .holds("full-log", quiet_views(two_clients(), 1).set(small_log))
         .about("the log has room for one request")

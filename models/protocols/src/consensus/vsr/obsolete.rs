@@ -3,20 +3,19 @@
 use quorate_checker::calls::MachineOf;
 use quorate_protocols::consensus::vsr::{Message, Volatile, Vsr};
 
-use super::abstraction;
 use crate::common::prelude::*;
 
 /// True if the receiver has no further use for a message. Few messages are obsolete for a receiver
-/// that can crash, because a crash makes it forget its view.
+/// that is `forgetful`, because a crash makes it forget its view.
 pub(super) fn is_obsolete(
     sent: &Envelope<'_, Message>,
     node: &NodeState<MachineOf<Vsr>>,
-    can_crash: NodeSet,
+    forgetful: NodeSet,
 ) -> bool {
     let unless = |waits: &dyn Fn(u64, &Volatile) -> bool| match (node.up(), node.durable()) {
         (Some(state), _) => !waits(state.durable.boots, &state.volatile),
         (None, Some(durable)) => {
-            let resumed = abstraction::resumed(sent.to, durable);
+            let resumed = durable.resumed(sent.to, None);
             !resumed.is_some_and(|volatile| waits(durable.boots, &volatile))
         }
         (None, None) => true,
@@ -36,7 +35,7 @@ pub(super) fn is_obsolete(
         Message::GetState { view, .. } | Message::Following { view } => {
             unless(&|_, replica| replica.is_normal_in(view))
         }
-        _ if can_crash.contains(sent.to) => false,
+        _ if forgetful.contains(sent.to) => false,
         Message::Prepare { view, .. }
         | Message::Commit { view, .. }
         | Message::NewState { view, .. } => unless(&|_, replica| replica.view <= view),

@@ -92,20 +92,3 @@ pub(super) fn after_overlap(model: Model) -> Model {
     let words = "n3 and n4 help to commit a call, and n4 restarts and recovers while n3 recovers";
     begins_after(model, words, &steps)
 }
-
-/// All replicas are down, and have saved their state.
-pub(super) fn after_all_stopped(model: Model) -> Model {
-    let steps = [
-        client_calls(0, N0),
-        deliver(N0, N2, pattern!(Message::Prepare { .. })),
-        deliver(N2, N0, pattern!(Message::PrepareOk { .. })),
-        fire(N0, pattern!(Timer::Stop)),
-        crash(N0),
-        fire(N1, pattern!(Timer::Stop)),
-        crash(N1),
-        fire(N2, pattern!(Timer::Stop)),
-        crash(N2),
-    ];
-    let words = "n0 and n2 commit a call, and all replicas stop cleanly";
-    begins_after(model, words, &steps)
-}

@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use quorate_checker::calls::{Calls, MachineOf, RETURNS};
 use quorate_checker::model::Draw;
 use quorate_machine::encoding::encode_unchecked;
-use quorate_protocols::consensus::vsr::{Log, Request, Timer, Volatile, Vsr};
+use quorate_protocols::consensus::vsr::{Log, Request, Storage, Timer, Volatile, Vsr};
 use quorate_protocols::values::kv::{Operation, Presence};
 
 use super::obsolete::is_obsolete;
@@ -48,14 +48,23 @@ type ClusterState<'a> = Snapshot<'a, Replica, Calls<Vsr>>;
 /// The model of a row, with all properties that every model has. Unless the row sets otherwise,
 /// view changes begin as in the paper.
 pub(super) fn model(bounds: &VsrBounds) -> Model {
-    let (all, can_crash) = (bounds.all(), limits::can_crash(bounds));
+    let all = bounds.all();
     let model = limits::apply(bounds.model_of(Vsr::ON_TIMEOUT), bounds);
-    let model = with_effects_of_crashes(model, bounds)
+    let has_disk = |replica: &Replica| replica.machine().protocol.storage == Storage::Disk;
+    let (model, forgetful) = if model.machines().all(has_disk) {
+        (model, NodeSet::EMPTY)
+    } else {
+        (
+            with_effects_of_crashes(model, bounds),
+            limits::can_crash(bounds),
+        )
+    };
+    let model = model
         .state_view(state_view::draw)
         .random_calls(any_call)
         .drop_obsolete(
             |_, _| true,
-            move |sent, node| is_obsolete(sent, node, can_crash),
+            move |sent, node| is_obsolete(sent, node, forgetful),
         )
         .linearizable(|store, operation| operation.execute(store))
         // Refinement implies this, but stops at the first wrong step. This property lets the trace
@@ -149,6 +158,24 @@ fn with_effects_of_crashes(mut model: Model, bounds: &VsrBounds) -> Model {
         });
     }
     model
+}
+
+/// Requires that all replicas are down at once, after one has executed an operation.
+pub(super) fn crashing_all(model: Model) -> Model {
+    let name = "all replicas crash after an operation is committed";
+    model.sometimes(of_nodes(name), |nodes| {
+        let mut disks = nodes.iter().filter_map(|node| node.durable());
+        nodes.iter().all(|node| node.up().is_none()) && disks.any(|disk| disk.log.commit > 0)
+    })
+}
+
+/// Requires that a replica is down between two views.
+pub(super) fn crashing_in_a_view_change(model: Model) -> Model {
+    model.sometimes(of_nodes("a replica crashes in a view change"), |nodes| {
+        let down = nodes.iter().filter(|node| node.up().is_none());
+        let mut promises = down.filter_map(|node| node.durable()?.promises.as_ref());
+        promises.any(|promises| promises.last_normal < promises.view)
+    })
 }
 
 /// Requires that a view change keeps an operation which was executed before it.

@@ -10,8 +10,7 @@ use quorate_protocols::consensus::vsr::{Request, Status, Volatile, Vsr};
 
 pub(super) fn draw(node: &Drawn<'_, MachineOf<Vsr>>) -> StateView {
     let Some(memory) = node.volatile else {
-        let saved = node.durable.saved.iter();
-        let requests = saved.flat_map(|saved| saved.log.requests.iter());
+        let requests = node.durable.log.requests.iter();
         return StateView::default().row("log", requests.map(request));
     };
     let members = node.machine.machine().members;
