@@ -43,7 +43,7 @@ const INCLUDED: [&str; 2] = ["raft-members", "pbft"];
 /// The protocols whose specifications include `linearizable.spec`.
 const LINEARIZABLE_PROTOCOLS: [&str; 3] = ["raft", "vsr", "pbft"];
 /// Their seeded bugs of linearizability that refinement alone passes, each with the reason.
-const OUTSIDE_THE_THEOREM: [(&str, &str); 4] = [
+const OUTSIDE_THE_THEOREM: [(&str, &str); 5] = [
     (
         "raft/removed-leader-confirms-read",
         "a read while the members change",
@@ -56,6 +56,10 @@ const OUTSIDE_THE_THEOREM: [(&str, &str); 4] = [
     (
         "pbft/retry-signed-by-another",
         "a retry with another request id, which is a second command",
+    ),
+    (
+        "vsr/request-number-reused",
+        "a reused request number, which the theorem assumes away",
     ),
 ];
 

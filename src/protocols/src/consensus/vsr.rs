@@ -343,7 +343,7 @@ impl Protocol for Vsr {
     }
 
     fn on_message(&self, node: &mut Replica, from: NodeId, message: Message) {
-        on_message(node, from, message);
+        receive(node, from, message);
         store(node, self.storage);
     }
 
@@ -450,7 +450,7 @@ impl Volatile {
     }
 }
 
-fn on_message(node: &mut Replica, from: NodeId, message: Message) {
+fn receive(node: &mut Replica, from: NodeId, message: Message) {
     match message {
         Message::Reply { number, reply } => on_reply(node, number, reply),
         Message::RecoveryResponse {
@@ -508,7 +508,7 @@ fn leads(node: &Replica) -> bool {
 #[track_caller]
 fn deliver(node: &mut Replica, to: NodeId, message: Message) {
     if to == node.id {
-        on_message(node, to, message);
+        receive(node, to, message);
     } else {
         node.send(to, message);
     }

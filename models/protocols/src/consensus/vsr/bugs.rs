@@ -155,7 +155,7 @@ fn of_view_changes(suite: &mut Suite) {
             "starts-view-again",
             "a repeated StartView replaces the log again",
         )
-        .changes("on_message")
+        .changes("receive")
         .on_message(|node, _, message| {
             if let Message::StartView { view, log } = message
                 && node.state.volatile.is_normal_in(*view)
