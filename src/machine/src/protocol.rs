@@ -494,7 +494,8 @@ pub trait Calls: Machine {
     }
 
     /// The size of a request, in bytes. A deployed node lets further requests wait while those in
-    /// progress have 16 MiB. By default, only their number counts.
+    /// progress have 16 MiB, with those that have timed out and are not answered yet. By default, a
+    /// request counts only once it has timed out, as 1 KiB.
     fn request_bytes(request: &Self::Request) -> usize {
         let _ = request;
         0
@@ -511,5 +512,9 @@ impl<P: Protocol> Calls for Member<P> {
 
     fn answer(event: Self::Event) -> Answer<P::Reply> {
         event.1
+    }
+
+    fn request_bytes(request: &P::Call) -> usize {
+        postcard::serialized_size(request).unwrap_or(0)
     }
 }

@@ -347,7 +347,8 @@ impl Durable {
         Some(&pre_prepare.value.0)
     }
 
-    fn last_executed(&self) -> Sequence {
+    /// The sequence number of the last request that this replica has executed.
+    pub fn last_executed(&self) -> Sequence {
         self.executed.len() as Sequence
     }
 

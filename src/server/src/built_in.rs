@@ -19,13 +19,13 @@ use quorate_protocols::clients::cache::{self, Cache};
 use quorate_protocols::clients::retries::{self, Add, Tenant};
 use quorate_protocols::commit::paxos_commit::{self, PaxosCommit};
 use quorate_protocols::commit::two_phase_commit::{self, Commit};
-use quorate_protocols::consensus::vsr::Vsr;
 use quorate_protocols::membership::lease::{self, Lease};
 use quorate_protocols::membership::{Membership, failure_detector::Detector};
 use quorate_protocols::membership::{split_brain::SplitBrain, swim::Swim};
 use quorate_protocols::storage::causal::{self, Causal};
 use quorate_protocols::storage::merkle_sync::{self, Sync as MerkleSync};
 use quorate_protocols::values::merkle::Sha256;
+use quorate_roster::Progress;
 use quorate_udp::{CallError, Deployment};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -42,6 +42,11 @@ mod pbft;
 mod quorum_register;
 mod raft;
 mod timeouts;
+mod vsr;
+
+/// How long a protocol keeps its tombstones.
+const FOR_EVER: &str = "for ever";
+const UNTIL_ALL_HAVE_THEM: &str = "until every replica has them, so start the nodes that are down";
 
 /// All built-in protocols.
 pub fn services() -> Vec<Service> {
@@ -52,26 +57,13 @@ fn stores() -> Vec<Service> {
     vec![
         raft::service(),
         pbft::service(),
-        Service::new("vsr", 3..=64, |name| {
-            Served::new(
-                Deployment::protocol(name, &Vsr::default()),
-                async |node, words| {
-                    let key_value::Call(operation) = words.parse()?;
-                    let reply = node.call(operation).await;
-                    if reply == Err(CallError::Refused) {
-                        let obstacle = node.obstacle().await.ok().flatten();
-                        let too_long = || "the request exceeds the room left in the log".into();
-                        return Err(Failure::Refused(obstacle.unwrap_or_else(too_long)));
-                    }
-                    key_value::json(&reply?)
-                },
-            )
-        }),
+        vsr::service(),
         quorum_register::service(),
         database::service(),
         gossip::service(),
         tunable("causal", 1..=64, Causal::new, |deployment| {
             fallible(deployment)
+                .without_quorum()
                 .adding_data_if(|request| matches!(request, causal::client::Request::Put { .. }))
         }),
         plain(
@@ -79,9 +71,12 @@ fn stores() -> Vec<Service> {
             2..=64,
             |me, members| MerkleSync::new(me, members, Sha256),
             |deployment| {
-                fallible(deployment).adding_data_if(|request| {
-                    matches!(request, merkle_sync::client::Request::Put { .. })
-                })
+                let served = fallible(deployment).without_quorum();
+                served
+                    .keeping_tombstones(FOR_EVER)
+                    .adding_data_if(|request| {
+                        matches!(request, merkle_sync::client::Request::Put { .. })
+                    })
             },
         ),
     ]
@@ -93,21 +88,27 @@ fn coordination() -> Vec<Service> {
     let membership = |me, members: NodeSet| Membership::new(me, &members.into());
     let swim = |me, members: NodeSet| Swim::new(me, members.into());
     vec![
-        plain("two_phase_commit", 1..=64, Commit::new, transactions).without_failover(),
+        plain("two_phase_commit", 1..=64, Commit::new, |deployment| {
+            // A transaction needs only its own participants.
+            transactions(deployment).without_quorum()
+        })
+        .without_failover(),
         plain("paxos_commit", 1..=64, paxos_commit, transactions).without_failover(),
-        plain("failure_detector", 2..=64, Detector::new, Served::calls).without_failover(),
-        plain("swim", 2..=64, swim, Served::calls).without_failover(),
+        plain("failure_detector", 2..=64, Detector::new, alone).without_failover(),
+        plain("swim", 2..=64, swim, alone).without_failover(),
         plain("split_brain", 2..=64, SplitBrain::new, |deployment| {
             // The heartbeats of version 1 have no rounds.
-            fallible(deployment.version(2))
+            fallible(deployment.version(2)).without_quorum()
         })
         .without_failover(),
         plain("lease", 3..=64, Lease::new, |deployment| {
-            fallible(deployment).status(|state| resource_fields(&state.durable))
+            let served = fallible(deployment).needing(|_, all| authority_and_resource(all));
+            served.status(|state| resource_fields(&state.durable))
         })
         .without_failover(),
         tunable("membership", 3..=64, membership, |deployment| {
-            fallible(deployment).status(|state| resource_fields(&state.durable.lease))
+            let served = fallible(deployment).needing(|_, all| authority_and_resource(all));
+            served.status(|state| resource_fields(&state.durable.lease))
         }),
     ]
 }
@@ -116,20 +117,25 @@ fn coordination() -> Vec<Service> {
 fn clients() -> Vec<Service> {
     vec![
         tunable("cache", 2..=64, Cache::new, |deployment| {
-            Served::calls(deployment)
+            of_first_node(Served::calls(deployment))
                 .adding_data_if(|request| matches!(request, cache::client::Request::Put { .. }))
         }),
         tunable("batch", 2..=64, Batch::new, |deployment| {
-            fallible(deployment)
+            of_first_node(fallible(deployment))
                 .adding_data_if(|request| matches!(request, batch::client::Request::Append { .. }))
         }),
         plain(
             "retries",
             2..=64,
             |me, _| retries::Service::new(me),
-            counter,
+            |deployment| of_first_node(counter(deployment)),
         ),
-        plain("backoff", 2..=64, |me, _| Backoff::new(me), Served::calls),
+        plain(
+            "backoff",
+            2..=64,
+            |me, _| Backoff::new(me),
+            |deployment| of_first_node(Served::calls(deployment)),
+        ),
     ]
 }
 
@@ -143,35 +149,87 @@ fn papers() -> Vec<Service> {
                 |paxos::Call::Propose(value), chosen| chosen != value,
             )
         }),
-        paper::<raft_paper::Raft>("raft_paper", 1),
-        paper::<pbft_paper::Pbft>("pbft_paper", 4),
+        Service::new("raft_paper", 1..=64, |name| {
+            let mut served = Served::protocol(name, raft_paper::Raft::default().deployed());
+            served.probes.progress = |state| applied(state.volatile.commit_index as u64);
+            served
+        }),
+        Service::new("pbft_paper", 4..=64, pbft_paper),
         cap("cap_store", Cap::CONSISTENT),
         cap("cap_available", Cap::AVAILABLE),
         Service::new("epidemics_paper", 2..=64, |name| {
-            Served::calls(Deployment::protocol(name, &Epidemics))
+            alone(Deployment::protocol(name, &Epidemics))
+                .keeping_tombstones(FOR_EVER)
                 .adding_data_if(|call| matches!(call, epidemics::Call::Update(_, Some(_))))
         }),
         Service::new("strong_store", 1..=64, |name| {
             use strong_store::Call::{Delete, Get};
 
             judged(name, &strong_store::Store, is_failed_swap)
+                .keeping_tombstones(FOR_EVER)
                 .adding_data_if(|call| !matches!(call, Get(_) | Delete(_)))
         }),
     ]
 }
 
-/// A protocol as its paper has it, without settings.
-fn paper<P: Protocol + Default>(name: &str, nodes_min: usize) -> Service {
-    Service::new(name, nodes_min..=64, |name| {
-        Served::protocol(name, P::default().deployed())
-    })
+/// The only obstacle of this protocol is a full log, which stays full.
+fn pbft_paper(name: &str) -> Served<Member<pbft_paper::Pbft>> {
+    let deployment = Deployment::protocol(name, &pbft_paper::Pbft::default());
+    let mut served = Served::new(deployment, async |node, words| {
+        let reply = node.call(words.parse()?).await;
+        if reply == Err(CallError::Refused)
+            && let Ok(Some(obstacle)) = node.obstacle().await
+        {
+            return Err(Failure::Failed(obstacle));
+        }
+        Ok(Json::of(&reply?))
+    });
+    served.probes.has_liars = true;
+    served.probes.progress = |state| applied(state.durable.last_executed());
+    served.needing(|_, all| byzantine_quorum(all))
 }
 
 fn cap(name: &str, protocol: Cap) -> Service {
     Service::new(name, 1..=64, move |name| {
-        Served::calls(Deployment::protocol(name, &protocol))
-            .adding_data_if(|call| matches!(call, cap_store::Call::Put(..)))
+        let served = Served::calls(Deployment::protocol(name, &protocol))
+            .keeping_tombstones(FOR_EVER)
+            .adding_data_if(|call| matches!(call, cap_store::Call::Put(..)));
+        if protocol == Cap::AVAILABLE {
+            served.without_quorum()
+        } else {
+            served
+        }
     })
+}
+
+fn applied(entries: u64) -> Progress {
+    Progress {
+        applied: entries,
+        fetched: 0,
+    }
+}
+
+/// Any two such sets of nodes share a correct one, if fewer than a third are Byzantine.
+fn byzantine_quorum(all: NodeSet) -> (NodeSet, usize) {
+    let liars_max = (all.len() - 1) / 3;
+    (all, usize::midpoint(all.len(), liars_max) + 1)
+}
+
+/// The last two nodes.
+fn authority_and_resource(all: NodeSet) -> (NodeSet, usize) {
+    (all.difference(NodeSet::first(all.len() - 2)), 2)
+}
+
+/// Serves a machine whose nodes answer without their peers.
+fn alone<M>(deployment: Deployment<M>) -> Served<M>
+where
+    M: Calls<Request: DeserializeOwned + Send, Reply: Serialize + Debug + Send>,
+{
+    Served::calls(deployment).without_quorum()
+}
+
+fn of_first_node<M: Machine>(served: Served<M>) -> Served<M> {
+    served.needing(|_, _| (NodeSet::first(1), 1))
 }
 
 fn is_failed_swap(

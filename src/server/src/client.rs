@@ -5,6 +5,7 @@ use std::mem;
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
+use quorate_roster::Roster;
 use redis_protocol::resp2::decode::decode;
 use redis_protocol::resp2::types::{BorrowedFrame, OwnedFrame};
 use serde::de::DeserializeOwned;
@@ -14,7 +15,6 @@ use crate::failure::Failure;
 use crate::node::Introduction;
 use crate::port::time_left;
 use crate::resp;
-use crate::roster::Roster;
 
 /// The limit on a reply, in bytes.
 const REPLY_BYTES_MAX: usize = 512 << 20;

@@ -14,12 +14,13 @@ use std::time::Duration;
 
 use clap::builder::PossibleValuesParser;
 use clap::{ArgMatches, Args, FromArgMatches as _, Subcommand};
+use quorate_roster::Roster;
 use quorate_text::output::{OutputError, notify, try_print};
 
 use crate::client::Client;
 use crate::config::{Config, Peer};
 use crate::failure::Failure;
-use crate::roster::Roster;
+use crate::roster_file;
 use crate::service::{Service, Startable};
 
 /// The time after which a node that does not greet a command counts as unreachable.
@@ -185,7 +186,7 @@ impl Cluster {
         let config = Config::read(&file.path)?;
         config.password()?;
         // The node's own copy knows the present members even if all that the file lists are gone.
-        let roster = Roster::load(&config.data).unwrap_or_default();
+        let roster = roster_file::load(&config.data).unwrap_or_default();
         Ok(Self { config, roster })
     }
 
@@ -202,7 +203,8 @@ impl Cluster {
 
     /// A command has no log of its own, so it goes by those of the nodes.
     fn learn(&mut self, client: &Client) {
-        self.roster.merge(&client.roster);
+        self.roster
+            .merge(&client.roster.added, &client.roster.added_by);
         self.roster.retired.extend(&client.roster.retired);
     }
 

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_machine::NodeId;
+pub use quorate_roster::Peer;
 use quorate_udp::{Keys, Options, PublicKey};
 use serde::{Deserialize, Serialize};
 
@@ -58,7 +59,7 @@ pub struct Config {
     #[serde(default = "default::<CALL_TIMEOUT_MS>")]
     pub call_timeout_ms: u32,
     /// The size of this node's data above which the cluster refuses writes. Reads and deletes go
-    /// on. The node needs several times as much memory.
+    /// on. The node needs up to four times as much memory.
     #[serde(default = "stored_bytes_max")]
     pub stored_bytes_max: u64,
     /// The protocol's own settings.
@@ -76,29 +77,13 @@ fn stored_bytes_max() -> u64 {
     STORED_BYTES_MAX
 }
 
-/// One node of the cluster. A host name in its `address` is looked up again and again.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Peer {
-    /// The node's id.
-    pub id: u64,
-    /// The UDP address at which other nodes reach it, as `HOST:PORT`.
-    pub address: String,
-    /// The TCP address of its client port, as `HOST:PORT`. It is empty if the node has none.
-    pub clients: String,
-    /// Its public key, in hexadecimal.
-    pub key: String,
-}
-
-impl Peer {
-    /// A node that is embedded in a program, and so has no client port.
-    pub(crate) fn without_clients(id: NodeId, address: &dyn Display, key: PublicKey) -> Self {
-        Self {
-            id: id.0,
-            address: address.to_string(),
-            clients: String::new(),
-            key: key.to_string(),
-        }
+/// A node that is embedded in a program, and so has no client port.
+pub(crate) fn embedded_peer(id: NodeId, address: &dyn Display, key: PublicKey) -> Peer {
+    Peer {
+        id: id.0,
+        address: address.to_string(),
+        clients: String::new(),
+        key: key.to_string(),
     }
 }
 

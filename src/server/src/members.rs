@@ -1,195 +1,250 @@
-//! Changes of Raft's members and of its leader, for the command `member` and for an embedded node.
-//!
-//! Any node takes a change, and [relays](relay) it to the leader. Each [step](MemberStep) can be
-//! repeated, so the node simply asks again until it has an answer or its time is up.
+//! Starts a node together with [the machine that knows its members](quorate_roster), and gives other
+//! threads access to that machine.
 
-mod leader;
-pub(crate) mod relay;
+mod driver;
 
-use std::sync::Arc;
-use std::sync::mpsc::{Receiver, RecvTimeoutError};
-use std::time::{Duration, Instant};
-use std::{io, thread};
+use std::sync::mpsc::{Sender, channel};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::Waker;
 
-use quorate_machine::NodeId;
-use quorate_protocols::consensus::raft::MemberChange;
-use serde::{Deserialize, Serialize};
+use quorate_machine::{CallId, Machine, NodeId, NodeSet, State};
+use quorate_quic::Quic;
+use quorate_roster::{
+    self as roster, Call, Change, Failure, Limits, Logged, MemberError, Patience, Progress,
+    RaftCall, Roster, STALL, Step, View,
+};
+use quorate_udp::{Deployment, Handle, Options, PublicKey, StartError, Turn};
+use tokio::sync::oneshot;
 
-use crate::config::Peer;
-use crate::raft_error::{MemberError, RaftError};
-use crate::roster::Logged;
-use crate::roster::gossip::Gossip;
-use relay::{Asked, Relay};
+use crate::config::{ConfigError, Peer, resolve};
+use crate::raft_error::RaftError;
+use crate::roster_file;
+use driver::{Driver, Taken};
 
-/// The time between two looks at the log, for members that it has removed.
-const FOLLOW_INTERVAL: Duration = Duration::from_millis(500);
-/// The pause before a step is tried again.
-const RETRY_PAUSE: Duration = Duration::from_millis(25);
-/// The time for which a node waits for a leader's answer, unless it learns of another leader.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// A change that only the leader can make.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum MemberStep {
-    /// Lists a new node in the roster, and makes it a learner.
-    Add(Peer),
-    Promote(u64),
-    /// Removes a member, or a node that was listed and never became one.
-    Remove(u64),
-    /// Makes a voter the leader.
-    Transfer(u64),
+/// The parts of a protocol's state that the members need to know.
+pub(crate) struct Probes<M: Machine> {
+    pub(crate) progress: fn(&State<M>) -> Progress,
+    /// There is none if the members are fixed.
+    pub(crate) raft: Option<Raft<M>>,
+    /// True if up to a third of the peers may be Byzantine.
+    pub(crate) has_liars: bool,
 }
 
-/// A running node of Raft with any application. Its methods block.
-pub(crate) trait Raft: Send + Sync {
-    /// The leader, as far as this node knows.
-    fn leader(&self) -> Result<Option<NodeId>, RaftError>;
-    fn logged(&self) -> Result<Logged, RaftError>;
-    /// Waits until this node has applied all that is committed by now.
-    fn catch_up(&self) -> Result<(), RaftError>;
-    /// Makes a change as the leader, and waits until it is committed.
-    fn change(&self, change: MemberChange) -> Result<(), RaftError>;
-    /// Gives up the leadership in favour of a voter.
-    fn transfer(&self, to: NodeId) -> Result<(), RaftError>;
+/// Translates between the members and a machine that is Raft.
+pub(crate) struct Raft<M: Machine> {
+    pub(crate) logged: fn(NodeId, &State<M>) -> Logged,
+    pub(crate) call: fn(CallId, RaftCall) -> M::Call,
+    pub(crate) outcome: fn(RaftCall, &M::Event) -> Result<(), Failure>,
 }
 
+/// The members of a running node.
 pub(crate) struct Members {
-    me: NodeId,
-    raft: Arc<dyn Raft>,
-    pub(crate) gossip: Gossip,
-    relay: Arc<Relay>,
+    shared: Arc<Shared>,
+    requests: Sender<Taken>,
+    waker: Waker,
 }
 
-/// The parts of [`Members`] that come from the node's transport.
-pub(crate) struct Links {
-    pub(crate) gossip: Gossip,
-    pub(crate) relay: Arc<Relay>,
-    pub(crate) asked: Receiver<Asked>,
+/// Only the [`Driver`] changes the state.
+struct Shared {
+    machine: roster::Members,
+    state: Mutex<State<roster::Members>>,
 }
 
-/// The reason why a node that has booted does not take its place among the members.
+/// The reason why a node does not take its place among the members.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum JoinError {
     #[error("{0} was removed from the cluster")]
     Removed(NodeId),
     #[error(transparent)]
-    Roster(#[from] crate::config::ConfigError),
-    #[error("cannot start: {0}")]
-    System(#[from] io::Error),
+    Roster(#[from] ConfigError),
+    #[error(transparent)]
+    Start(#[from] StartError),
+}
+
+impl<M: Machine> Default for Probes<M> {
+    fn default() -> Self {
+        Self {
+            progress: |_| Progress::default(),
+            raft: None,
+            has_liars: false,
+        }
+    }
+}
+
+/// Starts a node over QUIC. `limits` tells whether it is full.
+pub(crate) fn start<M: Machine>(
+    deployment: &Deployment<M>,
+    mut options: Options,
+    configured: Vec<Peer>,
+    probes: &Probes<M>,
+    limits: impl Fn() -> Limits + Send + 'static,
+) -> Result<(Handle<M>, Members), JoinError> {
+    let me = options.node;
+    let machine = roster::Members {
+        me,
+        founders: options.founders as u64,
+        configured,
+        has_log: probes.raft.is_some(),
+        liars_max: usize::from(probes.has_liars) * ((options.founders - 1) / 3).max(1),
+        call_timeout: options.call_timeout,
+    };
+    let stored = roster_file::load(&options.data)?;
+    leave_out_retired(&mut options, &stored);
+    let mut transport = None;
+    let handle = deployment.start(&options, |options, fingerprint| {
+        let quic = Quic::bind(options, fingerprint)?;
+        let (requests, taken) = channel();
+        let driver = Driver::boot(machine, stored, &options.data, quic.peers(), taken);
+        transport = Some((driver, requests, quorate_udp::Transport::waker(&quic)));
+        Ok(quic)
+    })?;
+    let (mut driver, requests, waker) = transport.expect("a running node has a transport");
+    let shared = Arc::clone(&driver.shared);
+
+    let progress = probes.progress;
+    let raft = probes
+        .raft
+        .as_ref()
+        .map(|raft| (raft.logged, raft.call, raft.outcome));
+    if let Some((logged, ..)) = raft {
+        // If this fails, the node has stopped, and reports why.
+        let logged = handle.inspect(move |state, _| logged(me, state)).wait();
+        let mut stored = shared.state().durable.clone();
+        logged
+            .into_iter()
+            .for_each(|logged| stored.follow(shared.machine.founders, logged));
+        roster_file::store(&stored, &options.data)?;
+        if stored.retired.contains(&me.0) {
+            return Err(JoinError::Removed(me));
+        }
+    }
+    let _ = handle.accompany(move |turn: Turn<'_, M>| {
+        let view = View {
+            limits: limits(),
+            progress: progress(turn.state),
+            log: raft.map(|(logged, ..)| logged(me, turn.state)),
+        };
+        let mut outcomes = Vec::new();
+        for event in turn.events {
+            if let Some((.., outcome)) = raft
+                && let Some((id, _)) = M::answered(event)
+                && let Some((purpose, call)) = driver.raft_calls.remove(&id)
+            {
+                outcomes.push(Call::Done(purpose, outcome(call, event)));
+            }
+        }
+        let mut call_raft = |id, call| {
+            raft.into_iter()
+                .for_each(|(_, make, _)| (turn.call)(make(id, call)));
+        };
+        let inputs = (view, turn.received, outcomes);
+        let due_at = driver.turn(turn.now, inputs, turn.send, &mut call_raft);
+        due_at.map_err(|error| format!("cannot store the members: {error}"))
+    });
+    let members = Members {
+        shared,
+        requests,
+        waker,
+    };
+    Ok((handle, members))
+}
+
+/// Later members may have the addresses of the peers that were removed.
+fn leave_out_retired(options: &mut Options, roster: &Roster) {
+    let me = options.node;
+    for id in roster
+        .retired
+        .iter()
+        .map(|id| NodeId(*id))
+        .filter(|id| *id != me)
+    {
+        options.peers.remove(&id);
+        options.names.remove(&id);
+        if let Some(keys) = &mut options.keys {
+            keys.public.remove(&id);
+        }
+    }
+}
+
+impl Shared {
+    fn state(&self) -> MutexGuard<'_, State<roster::Members>> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 impl Members {
-    /// Starts the thread that answers other nodes and follows the log. It ends with the node.
-    pub(crate) fn start(
-        me: NodeId,
-        raft: Arc<dyn Raft>,
-        links: Links,
-    ) -> Result<Arc<Self>, JoinError> {
-        let Links {
-            gossip,
-            relay,
-            asked,
-        } = links;
-        gossip.store()?;
-        let members = Arc::new(Self {
-            me,
-            raft,
-            gossip,
-            relay,
-        });
-        // If this fails, the node has stopped, and reports why.
-        if members.follow_log().is_ok() && members.gossip.roster().retired.contains(&me.0) {
-            return Err(JoinError::Removed(me));
-        }
-        let own = Arc::clone(&members);
-        let builder = thread::Builder::new().name(format!("members {me}"));
-        builder.spawn(move || own.serve(&asked))?;
-        Ok(members)
+    pub(crate) fn can_change(&self) -> bool {
+        self.shared.machine.has_log
     }
 
-    /// The log is followed only after a pause, so that a member that has asked for its own removal
-    /// gets the answer before its key is revoked.
-    fn serve(&self, asked: &Receiver<Asked>) {
-        loop {
-            match asked.recv_timeout(FOLLOW_INTERVAL) {
-                Ok(asked) => self.relay.answer(&asked, self.lead(&asked.step)),
-                // After a failure, the next round tries again.
-                Err(RecvTimeoutError::Timeout) => _ = self.follow_log(),
-                Err(RecvTimeoutError::Disconnected) => return,
+    pub(crate) fn roster(&self) -> Roster {
+        self.shared.state().durable.clone()
+    }
+
+    /// The present nodes, this one included.
+    pub(crate) fn peers(&self) -> Vec<Peer> {
+        let state = self.shared.state();
+        let links = state.volatile.peers.values();
+        links.map(|link| link.listing.clone()).collect()
+    }
+
+    pub(crate) fn unheard(&self) -> NodeSet {
+        self.shared.machine.unheard(&self.shared.state().volatile)
+    }
+
+    pub(crate) fn peer_beyond(&self, limit: fn(Limits) -> bool) -> Option<NodeId> {
+        let state = self.shared.state();
+        self.shared.machine.peer_beyond(&state.volatile, limit)
+    }
+
+    /// Describes this node's lag, if it is behind its peers and makes no progress.
+    pub(crate) fn stall(&self) -> Option<String> {
+        let volatile = &self.shared.state().volatile;
+        volatile.lag.is_stalled.then(|| {
+            format!(
+                "it has applied {} entries of its peers' {}, and has made no progress for {} \
+                 seconds. See the logs of the others. If its directory is an older copy, treat it \
+                 as a lost disk",
+                volatile.view.progress.applied,
+                self.shared.machine.applied_by_peers(volatile),
+                STALL.as_secs()
+            )
+        })
+    }
+
+    /// Refuses a new node that no other could reach. This looks up names, and so may block.
+    pub(crate) fn prepare(&self, step: Step) -> Result<Change, MemberError> {
+        let mut at_same_address = NodeSet::EMPTY;
+        if let Step::Add(new) = &step {
+            let unreachable = |reason: &dyn ToString| MemberError::Unreachable(reason.to_string());
+            let address = resolve(&new.address).map_err(|error| unreachable(&error))?;
+            let key = new.key.parse::<PublicKey>();
+            key.map_err(|error| unreachable(&error))?;
+            if address.port() == 0 || address.ip().is_unspecified() {
+                return Err(unreachable(&format!("no node can be reached at {address}")));
             }
+            let mut peers = self.peers();
+            peers.retain(|peer| resolve(&peer.address).ok() == Some(address));
+            at_same_address = peers.iter().map(|peer| NodeId(peer.id)).collect();
         }
+        Ok(Change {
+            step,
+            at_same_address,
+        })
     }
 
-    /// Lets the roster follow this node's log.
-    fn follow_log(&self) -> Result<Logged, RaftError> {
-        let logged = self.raft.logged()?;
-        self.gossip.follow(logged).map_err(not_stored)?;
-        Ok(logged)
-    }
-
-    /// Has the leader take a step. Tries again for as long as `goes_on` is true of an obstacle that
-    /// may pass. Returns true if the step had been taken before.
+    /// Has the leader make a change, and gives up once the receiver is dropped. The outcome is true
+    /// if the change had been made before.
     pub(crate) fn take(
         &self,
-        step: &MemberStep,
-        goes_on: impl Fn(&RaftError) -> bool,
-    ) -> Result<bool, RaftError> {
-        let mut is_uncertain = false;
-        loop {
-            let error = match self.attempt(step) {
-                Ok(was_taken) => {
-                    // So the node's own status shows the change. A node that is removed never
-                    // learns that from its log.
-                    if !matches!(step, MemberStep::Remove(id) if *id == self.me.0) {
-                        let _ = self.raft.catch_up().and_then(|()| self.follow_log());
-                    }
-                    return Ok(was_taken && !is_uncertain);
-                }
-                Err(error) => error,
-            };
-            is_uncertain |= error == RaftError::Unknown;
-            let may_pass = matches!(
-                error,
-                RaftError::Busy
-                    | RaftError::NotLeader { .. }
-                    | RaftError::Unknown
-                    | RaftError::Member(
-                        MemberError::ChangeUnderWay | MemberError::LearnerBehind(_)
-                    )
-            );
-            if !(may_pass && goes_on(&error)) {
-                // An earlier attempt may yet succeed, unless the leader has judged the step itself.
-                let is_judged = !may_pass && matches!(error, RaftError::Member(_));
-                return Err(if is_uncertain && !is_judged {
-                    RaftError::Unknown
-                } else {
-                    error
-                });
-            }
-            thread::sleep(RETRY_PAUSE);
+        change: Change,
+        patience: Patience,
+    ) -> oneshot::Receiver<Result<bool, RaftError>> {
+        let (caller, outcome) = oneshot::channel();
+        if let Err(unsent) = self.requests.send((change, patience, caller)) {
+            let _ = unsent.0.2.send(Err(RaftError::Stopped));
         }
+        self.waker.wake_by_ref();
+        outcome
     }
-
-    fn attempt(&self, step: &MemberStep) -> Result<bool, RaftError> {
-        let outcome = match self.raft.leader()? {
-            None => Err(RaftError::NotLeader { leader: None }),
-            Some(leader) if leader == self.me => self.lead(step),
-            Some(leader) => {
-                let deadline = Instant::now() + ANSWER_TIMEOUT;
-                let is_worth_waiting =
-                    || Instant::now() < deadline && self.raft.leader() == Ok(Some(leader));
-                self.relay.ask(leader, step, is_worth_waiting)
-            }
-        };
-        match outcome {
-            Err(RaftError::NotLeader { .. }) => Err(RaftError::NotLeader {
-                leader: self.raft.leader()?,
-            }),
-            other => other,
-        }
-    }
-}
-
-fn not_stored(error: impl ToString) -> RaftError {
-    MemberError::NotStored(error.to_string()).into()
 }

@@ -1,68 +1,101 @@
-//! Serves `/metrics` to Prometheus: the numbers of `status`, and those of the client port.
+//! Serves `/metrics` to Prometheus, with the numbers of `status` and those of the client port, and
+//! `/readyz` to a load balancer.
 
-use std::io::{self, Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
+use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
 
+use hyper::body::Incoming;
+use hyper::header::{CONTENT_TYPE, HeaderValue};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper::{Method, Request, Response, StatusCode};
+use hyper_util::rt::TokioIo;
 use prometheus::{Counter, Gauge, GaugeVec, Opts, Registry, TextEncoder};
 use serde_json::Value;
+use tokio::net::TcpListener;
+use tokio::task::{self, JoinHandle};
+use tokio::{runtime, time};
 
-use crate::port::{ACCEPT_PAUSE, Port, time_left};
+use crate::port::{ACCEPT_PAUSE, Port};
 
-/// The time that a scraper has for its request. Scrapers are served one after another.
-const TIMEOUT: Duration = Duration::from_secs(2);
+/// A further connection ends the oldest one, so silent ones keep no scraper out.
+const CONNECTIONS_MAX: usize = 12;
 
-/// Answers requests for as long as the process runs.
-pub(crate) fn listen(port: &Port, listener: &TcpListener) {
+/// Starts the thread that answers requests for as long as the process runs.
+pub(crate) fn start(port: Arc<Port>, listener: std::net::TcpListener) -> io::Result<()> {
+    let runtime = runtime::Builder::new_current_thread()
+        .max_blocking_threads(CONNECTIONS_MAX)
+        .enable_all()
+        .build()?;
+    listener.set_nonblocking(true)?;
+    let listener = runtime.block_on(async { TcpListener::from_std(listener) })?;
+    let thread = std::thread::Builder::new().name("metrics".into());
+    thread
+        .spawn(move || runtime.block_on(listen(port, listener)))
+        .map(drop)
+}
+
+async fn listen(port: Arc<Port>, listener: TcpListener) {
+    let mut connections: VecDeque<JoinHandle<_>> = VecDeque::new();
     loop {
-        match listener.accept() {
-            Ok((stream, _)) => drop(answer(port, stream)),
-            Err(_) => std::thread::sleep(ACCEPT_PAUSE),
+        let Ok((stream, _)) = listener.accept().await else {
+            time::sleep(ACCEPT_PAUSE).await;
+            continue;
+        };
+        connections.retain(|connection| !connection.is_finished());
+        if connections.len() == CONNECTIONS_MAX {
+            connections.pop_front().inspect(JoinHandle::abort);
         }
+        let port = Arc::clone(&port);
+        let service = service_fn(move |request| answer(Arc::clone(&port), request));
+        let connection = http1::Builder::new()
+            .keep_alive(false)
+            .half_close(true)
+            .max_buf_size(8192)
+            .serve_connection(TokioIo::new(stream), service);
+        connections.push_back(task::spawn(connection));
+        // This closes the connection that was ended, before the next one takes a descriptor.
+        task::yield_now().await;
     }
 }
 
-fn answer(port: &Port, mut stream: TcpStream) -> io::Result<()> {
-    let (status, body) = if asks_for_metrics(&mut stream)? {
-        match page(port) {
-            Ok(page) => ("200 OK", page),
-            Err(error) => ("503 Service Unavailable", format!("{error}\n")),
+async fn answer(
+    port: Arc<Port>,
+    request: Request<Incoming>,
+) -> Result<Response<String>, Infallible> {
+    let write: fn(&Port) -> Result<String, String> = match (request.method(), request.uri().path())
+    {
+        (&Method::GET | &Method::HEAD, "/metrics") => |port| page(port).map_err(|e| e.to_string()),
+        (&Method::GET | &Method::HEAD, "/readyz") => readiness,
+        _ => {
+            let text = "Only GET /metrics and GET /readyz are served.\n";
+            return Ok(response(StatusCode::NOT_FOUND, text.into()));
         }
-    } else {
-        ("404 Not Found", "Only GET /metrics is served.\n".into())
     };
-    let response = format!(
-        "HTTP/1.1 {status}\r\nContent-Type: {}\r\nContent-Length: {}\r\n\
-         Connection: close\r\n\r\n{body}",
-        prometheus::TEXT_FORMAT,
-        body.len()
-    );
-    stream.set_write_timeout(Some(TIMEOUT))?;
-    stream.write_all(response.as_bytes())
+    let written = task::spawn_blocking(move || write(&port)).await;
+    Ok(
+        match written.unwrap_or_else(|panic| Err(panic.to_string())) {
+            Ok(text) => response(StatusCode::OK, text),
+            Err(reason) => response(StatusCode::SERVICE_UNAVAILABLE, reason + "\n"),
+        },
+    )
 }
 
-fn asks_for_metrics(stream: &mut TcpStream) -> io::Result<bool> {
-    let deadline = Instant::now() + TIMEOUT;
-    let mut buffer = [0; 8192];
-    let mut length = 0;
-    loop {
-        stream.set_read_timeout(Some(time_left(deadline)?))?;
-        match stream.read(&mut buffer[length..])? {
-            0 => return Ok(false),
-            more => length += more,
-        }
-        let mut headers = [httparse::EMPTY_HEADER; 64];
-        let mut request = httparse::Request::new(&mut headers);
-        match request.parse(&buffer[..length]) {
-            Ok(httparse::Status::Partial) => {}
-            Ok(httparse::Status::Complete(_)) => {
-                let path = request.path.and_then(|path| path.split('?').next());
-                return Ok(request.method == Some("GET") && path == Some("/metrics"));
-            }
-            Err(_) => return Ok(false),
-        }
-    }
+fn response(status: StatusCode, text: String) -> Response<String> {
+    let mut response = Response::new(text);
+    *response.status_mut() = status;
+    let format = HeaderValue::from_static(prometheus::TEXT_FORMAT);
+    response.headers_mut().insert(CONTENT_TYPE, format);
+    response
+}
+
+fn readiness(port: &Port) -> Result<String, String> {
+    let status = port.node.status();
+    let status = status.map_err(|failure| failure.reason().to_owned())?;
+    status.obstacle.map_or(Ok("ready\n".into()), Err)
 }
 
 fn page(port: &Port) -> Result<String, Box<dyn std::error::Error>> {
@@ -72,6 +105,7 @@ fn page(port: &Port) -> Result<String, Box<dyn std::error::Error>> {
         (name.into(), Value::from(counter.load(Ordering::Relaxed)))
     };
     let of_port = [
+        ("ready".into(), status.obstacle.is_none().into()),
         load("client_connections", &counters.connections),
         load(
             "client_connections_rejected_total",

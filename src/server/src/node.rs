@@ -4,16 +4,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quorate_journal::Problem;
-use quorate_machine::{NodeId, NodeSet};
+use quorate_roster::{Patience, Roster, Step};
 use quorate_udp::{StartError, Statistics};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::config::Config;
 use crate::failure::Failure;
-use crate::members::{JoinError, MemberStep, Members};
-use crate::network::{Probe, Site};
-use crate::roster::Roster;
+use crate::members::JoinError;
+use crate::raft_error::RaftError;
 use crate::service::{Fields, Json, Running, Startable};
 
 /// The time for which `CHECK` waits for the peers and for an obstacle to go, as after a start.
@@ -23,9 +22,6 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(25);
 pub(crate) struct Node {
     pub(crate) config: Config,
     pub(crate) running: Box<dyn Running>,
-    /// There are none if the protocol's members are fixed.
-    members: Option<Arc<Members>>,
-    probe: Arc<Probe>,
 }
 
 /// A command of the client port that serves the program's own commands. It may block.
@@ -34,7 +30,7 @@ pub(crate) enum OperatorCommand {
     Status,
     /// The reply lists the peers that this node does not hear.
     Check,
-    Member(MemberStep),
+    Member(Step),
 }
 
 /// The reply to `NODE`, by which a client makes sure that it has reached the node that it means.
@@ -57,32 +53,19 @@ pub(crate) struct Status {
 
 impl Node {
     pub(crate) fn start(config: Config, service: Arc<dyn Startable>) -> Result<Self, Failure> {
-        let mut site = Site::of_config(&config, service.has_membership())?;
-        let options = site.without_retired(config.options()?);
-        let running = service.start(&options, &mut site).map_err(explain_start)?;
-        let (probe, links) = site.into_links();
-        let members = running.raft().zip(links);
-        let members = members.map(|(raft, links)| Members::start(options.node, raft, links));
-        let members = members.transpose().map_err(|error| match error {
+        let running = service.start(&config, config.options()?);
+        let running = running.map_err(|error| match error {
             JoinError::Removed(_) | JoinError::Roster(_) => Failure::invalid(error),
-            JoinError::System(_) => Failure::Failed(error.to_string()),
+            JoinError::Start(error) => explain_start(error),
         })?;
-        Ok(Self {
-            config,
-            running,
-            members,
-            probe,
-        })
+        Ok(Self { config, running })
     }
 
     /// Makes one attempt, since the command `member` reports each obstacle and tries again.
-    fn take_step(&self, step: &MemberStep) -> Result<bool, Failure> {
-        let fixed = || Failure::invalid("this protocol has no members to add or remove");
-        Ok(self
-            .members
-            .as_ref()
-            .ok_or_else(fixed)?
-            .take(step, |_| false)?)
+    fn take_step(&self, step: Step) -> Result<bool, RaftError> {
+        let members = self.running.members();
+        let outcome = members.take(members.prepare(step)?, Patience::None);
+        outcome.blocking_recv().unwrap_or(Err(RaftError::Unknown))
     }
 
     pub(crate) fn execute(&self, command: OperatorCommand) -> Result<Json, Failure> {
@@ -90,7 +73,11 @@ impl Node {
             OperatorCommand::Node => Json::of(&self.introduction()),
             OperatorCommand::Status => Json::of(&self.status()?),
             OperatorCommand::Check => Json::of(&self.check()),
-            OperatorCommand::Member(step) => Json::of(&self.take_step(&step)?),
+            OperatorCommand::Member(_) if !self.running.members().can_change() => {
+                let mistake = "this protocol has no members to add or remove";
+                return Err(Failure::invalid(mistake));
+            }
+            OperatorCommand::Member(step) => Json::of(&self.take_step(step)?),
         })
     }
 
@@ -98,10 +85,7 @@ impl Node {
         Introduction {
             cluster: self.config.cluster,
             node: self.config.node,
-            roster: self
-                .members
-                .as_ref()
-                .map_or_default(|members| members.gossip.roster()),
+            roster: self.running.members().roster(),
         }
     }
 
@@ -124,16 +108,14 @@ impl Node {
     /// Waits until the node has heard each peer and has no obstacle, and returns the peers that it
     /// has not heard in time.
     fn check(&self) -> Vec<u64> {
-        let peers = self.introduction().roster.peers(&self.config.peers);
-        let others = peers.into_keys().filter(|id| *id != self.config.node);
-        let mut unheard: NodeSet = others.map(NodeId).collect();
+        let members = self.running.members();
         let deadline = Instant::now() + CHECK_TIMEOUT;
         while Instant::now() < deadline
-            && !(unheard.is_empty() && self.running.obstacle() == Ok(None))
+            && !(members.unheard().is_empty() && self.running.obstacle() == Ok(None))
         {
-            unheard = self.probe.ask(unheard, CHECK_INTERVAL);
+            std::thread::sleep(CHECK_INTERVAL);
         }
-        unheard.iter().map(|peer| peer.0).collect()
+        members.unheard().iter().map(|peer| peer.0).collect()
     }
 }
 

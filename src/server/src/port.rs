@@ -5,16 +5,18 @@
 //! | `connection.rs` | executes the commands of one client in their order |
 //! | `context.rs` | tells commands apart, and answers those about the connection itself |
 //! | `admission.rs` | bounds the work that all connections give the node |
+//! | `reserve.rs` | lets the command `status` in while clients hold all connections |
 //! | `socket.rs`, `output.rs` | move bytes, and bound the memory and the time that this takes |
 
 mod admission;
 mod connection;
 mod context;
 mod output;
+mod reserve;
 mod socket;
 
 use std::cell::{Cell, RefCell};
-use std::io::{self, ErrorKind, Write as _};
+use std::io::{self, ErrorKind};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -63,6 +65,8 @@ struct Shared {
     admission: Admission,
     /// A permit for each connection that may be open.
     places: Arc<Semaphore>,
+    /// A permit for each further connection, which serves only an operator.
+    reserve: Arc<Semaphore>,
     /// Ends the connections whose client has ended its input.
     eviction: Notify,
     /// A permit for each connection that may hold a long request.
@@ -110,6 +114,7 @@ impl Shared {
         Rc::new(Self {
             admission: Admission::new(),
             places: Arc::new(Semaphore::new(port.connections_max)),
+            reserve: Arc::new(Semaphore::new(reserve::CONNECTIONS_MAX)),
             eviction: Notify::new(),
             long_buffers: Arc::new(Semaphore::new(socket::LONG_BUFFERS_MAX)),
             unsent_bytes: Cell::new(0),
@@ -150,12 +155,14 @@ impl Shared {
             }
         }
         let Some(place) = place else {
-            count(&counters.rejected_connections);
-            // The buffer of a new socket is empty, so it takes all of this.
-            let refusal = b"-TRYAGAIN max number of clients reached\r\n";
-            let _ = stream
-                .into_std()
-                .and_then(|mut stream| stream.write_all(refusal));
+            match Arc::clone(&self.reserve).try_acquire_owned() {
+                Ok(permit) => drop(task::spawn_local(reserve::serve(
+                    Rc::clone(self),
+                    stream,
+                    permit,
+                ))),
+                Err(_) => reserve::reject(self, stream),
+            }
             return;
         };
         // An error ends only this connection, and is the client's to report.

@@ -4,124 +4,129 @@
 //! While the size exceeds the limit, requests that add data are refused before the machine sees
 //! them. So nothing that a node has accepted, receives from a peer or replays is ever refused.
 //!
-//! The node that takes a request need not be one that stores its data. So a full node keeps telling
-//! the others, and they refuse too.
+//! The node that takes a request need not be one that stores its data. So it also refuses while it
+//! [hears](quorate_roster) that a peer is full.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use quorate_journal::Statistics;
-use quorate_machine::encoding::encode_unchecked;
 use quorate_machine::{Machine, NodeId};
-use quorate_udp::{CallError, Handle, Received, Transport};
-use serde::Serialize;
+use quorate_roster::Limits;
+use quorate_udp::{CallError, Handle};
+
+use crate::members::Members;
 
 /// The time between two looks at the journal's counters.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The pause after a measurement, as a multiple of the time that it took.
-const PAUSE_FACTOR: u32 = 200;
+const PAUSE_FACTOR: u32 = 50;
+/// The same while the data grows.
+const GROWING_PAUSE_FACTOR: u32 = 5;
 /// The same, once the journal has grown so much that the data may exceed the limit.
-const URGENT_PAUSE_FACTOR: u32 = 3;
+const URGENT_PAUSE_FACTOR: u32 = 1;
+/// The limit on the usual pause, unless that is less than the one while the data grows.
+const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// The most that a byte in the journal adds to the data. A short key takes far more in memory.
+const GROWTH_PER_BYTE_MAX: u64 = 16;
+/// The records that reads leave may take this part of the limit, besides the data.
+const SHARE_OF_READS: u64 = 8;
 /// The stack of the measuring thread. It runs a user's code, and so gets as much as the node's.
 const STACK_BYTES: usize = 8 << 20;
 
-/// The message of a full node. No message of a machine is encoded like this.
-const NOTICE: &[u8] = b"\xff\xffquorate full\xff\xff";
-const NOTICE_INTERVAL: Duration = Duration::from_millis(250);
-/// The time after its last notice for which a peer counts as full.
-const NOTICE_LIFETIME: Duration = Duration::from_secs(2);
+/// A function that returns the size of a durable state. It may take long.
+pub(crate) type Measure<M> = fn(<M as Machine>::Durable) -> Usage;
 
-/// A function that returns the size of the data in a durable state. It may take long.
-pub(crate) type Measure<M> = fn(<M as Machine>::Durable) -> u64;
-
-/// The length of a value in a compact encoding, which has no names.
-pub(crate) fn bytes_of(value: &impl Serialize) -> u64 {
-    // Counting needs no memory, but cannot handle all of serde's attributes.
-    let counted = postcard::serialized_size(value);
-    counted.unwrap_or_else(|_| encode_unchecked(value).len()) as u64
+/// [Estimates](crate::memory_estimate) of memory, in bytes.
+#[derive(Clone, Copy)]
+pub(crate) struct Usage {
+    pub(crate) of_data: u64,
+    /// The records that reads of absent keys have left.
+    pub(crate) of_reads: u64,
 }
 
-/// The limit of one node, and what it knows of its own size and of its peers'.
+impl Usage {
+    pub(crate) const fn of_data(bytes: u64) -> Self {
+        Self {
+            of_data: bytes,
+            of_reads: 0,
+        }
+    }
+}
+
+/// The limit of one node, and the result of its last measurement.
 pub(crate) struct Quota {
     me: NodeId,
-    peers: Vec<NodeId>,
     bytes_max: u64,
-    bytes: AtomicU64,
-    notices: Mutex<Notices>,
-}
-
-#[derive(Default)]
-struct Notices {
-    sent_at: Option<Instant>,
-    received: Option<(NodeId, Instant)>,
+    tombstones: Option<&'static str>,
+    of_data: AtomicU64,
+    of_reads: AtomicU64,
 }
 
 impl Quota {
-    /// `nodes` may include this one.
-    pub(crate) fn new(
-        me: NodeId,
-        nodes: impl Iterator<Item = NodeId>,
-        bytes_max: u64,
-    ) -> Arc<Self> {
+    pub(crate) fn new(me: NodeId, bytes_max: u64, tombstones: Option<&'static str>) -> Arc<Self> {
         Arc::new(Self {
             me,
-            peers: nodes.filter(|node| *node != me).collect(),
             bytes_max,
-            bytes: AtomicU64::new(0),
-            notices: Mutex::default(),
+            tombstones,
+            of_data: AtomicU64::new(0),
+            of_reads: AtomicU64::new(0),
         })
     }
 
-    /// The result of the last measurement.
-    pub(crate) fn bytes(&self) -> u64 {
-        self.bytes.load(Ordering::Relaxed)
+    pub(crate) fn usage(&self) -> Usage {
+        Usage {
+            of_data: self.of_data.load(Ordering::Relaxed),
+            of_reads: self.of_reads.load(Ordering::Relaxed),
+        }
     }
 
-    /// The reason why requests that add data are refused, if they are.
-    pub(crate) fn refusal(&self, trusts_peers: bool) -> Option<String> {
+    pub(crate) fn limits(&self) -> Limits {
+        let usage = self.usage();
+        Limits {
+            of_data: usage.of_data > self.bytes_max,
+            of_reads: usage.of_reads > self.bytes_max / SHARE_OF_READS,
+        }
+    }
+
+    /// The reasons why requests that add data, and reads of absent keys, are refused, if they are.
+    pub(crate) fn refusals(&self, members: &Members) -> [Option<String>; 2] {
+        let beyond = |limit: fn(Limits) -> bool| {
+            let own = limit(self.limits()).then_some(self.me);
+            own.or_else(|| members.peer_beyond(limit))
+        };
+        let of_reads = beyond(|limits| limits.of_reads).map(|node| {
+            format!(
+                "the promises that reads of absent keys have left at {node} take an eighth of its \
+                 `stored_bytes_max`, so keys that this node lacks cannot be read. They stay {}",
+                self.tombstones.unwrap_or_default()
+            )
+        });
+        let of_data = beyond(|limits| limits.of_data).map(|node| self.refusal_of_data(node));
+        [of_data, of_reads]
+    }
+
+    fn refusal_of_data(&self, node: NodeId) -> String {
         let Self { me, bytes_max, .. } = self;
-        let bytes = self.bytes();
-        let excess = if bytes > *bytes_max {
+        let excess = if node == *me {
+            let bytes = self.usage().of_data;
             format!("{me} stores {bytes} bytes, more than its `stored_bytes_max` of {bytes_max}")
         } else {
-            let is_valid = |(_, at): &(_, Instant)| trusts_peers && at.elapsed() < NOTICE_LIFETIME;
-            let (peer, _) = self.notices().received.filter(is_valid)?;
-            format!("{peer} stores more than its `stored_bytes_max`")
+            format!("{node} stores more than its `stored_bytes_max`")
         };
-        Some(format!(
-            "{excess}, so writes are refused: delete data, or raise that setting and restart the \
-             node"
-        ))
-    }
-
-    /// Tells the peers if this node is full. Each poll causes a turn, so this needs no timer.
-    pub(crate) fn send_notices(&self, transport: &mut dyn Transport) {
-        if self.bytes() <= self.bytes_max {
-            return;
-        }
-        let sent_at = &mut self.notices().sent_at;
-        if sent_at.is_none_or(|at| at.elapsed() >= NOTICE_INTERVAL) {
-            *sent_at = Some(Instant::now());
-            for peer in &self.peers {
-                let _ = transport.send(*peer, NOTICE);
-            }
-        }
-    }
-
-    /// Takes note of a peer's notice, and passes anything else to `deliver`.
-    pub(crate) fn filter(&self, received: Received<'_>, deliver: &mut dyn FnMut(Received<'_>)) {
-        if let Received::Message(peer, NOTICE) = received {
-            self.notices().received = Some((peer, Instant::now()));
-        } else {
-            deliver(received);
-        }
-    }
-
-    fn notices(&self) -> MutexGuard<'_, Notices> {
-        self.notices.lock().unwrap_or_else(PoisonError::into_inner)
+        let raise = "raise that setting and restart the node";
+        let advice = self
+            .tombstones
+            .map_or(format!("delete data, or {raise}"), |how_long| {
+                format!(
+                    "the tombstones of deleted keys count too, and stay {how_long}. Delete long \
+                 values, or {raise}"
+                )
+            });
+        format!("{excess}, so writes are refused: {advice}")
     }
 
     /// Measures the node's data now, and then in the background for as long as the node runs.
@@ -137,12 +142,22 @@ impl Quota {
             let node = node.upgrade().ok_or(CallError::Stopped)?;
             let journal = node.inspect(|_, statistics| statistics.journal).wait()?;
             schedule.note(journal);
-            if schedule.is_due(quota.bytes_max.saturating_sub(quota.bytes())) {
+            let before = quota.usage();
+            let room = quota.bytes_max.saturating_sub(before.of_data);
+            let room_of_reads = (quota.bytes_max / SHARE_OF_READS).saturating_sub(before.of_reads);
+            let has_reads = before.of_reads > 0;
+            if schedule.is_due(if has_reads {
+                room.min(room_of_reads)
+            } else {
+                room
+            }) {
                 let durable = node.inspect(|state, _| state.durable.clone()).wait()?;
                 let began = Instant::now();
                 // The node itself reports a panic of the user's code.
-                if let Ok(bytes) = catch_unwind(AssertUnwindSafe(|| measure(durable))) {
-                    quota.bytes.store(bytes, Ordering::Relaxed);
+                if let Ok(usage) = catch_unwind(AssertUnwindSafe(|| measure(durable))) {
+                    quota.of_data.store(usage.of_data, Ordering::Relaxed);
+                    quota.of_reads.store(usage.of_reads, Ordering::Relaxed);
+                    schedule.is_growing = usage.of_data > before.of_data + before.of_data / 16;
                 }
                 schedule.restart(began);
             }
@@ -164,8 +179,7 @@ impl Quota {
     }
 }
 
-/// Decides when to measure. Data seldom grows faster than its journal, so far below the limit a
-/// rare measurement is enough.
+/// Decides when to measure. Data that does not grow, far below the limit, is seldom measured.
 #[derive(Default)]
 struct Schedule {
     journal: Statistics,
@@ -173,6 +187,7 @@ struct Schedule {
     written: u64,
     /// The end of the last measurement, and the time that it took.
     last: Option<(Instant, Duration)>,
+    is_growing: bool,
 }
 
 impl Schedule {
@@ -186,13 +201,16 @@ impl Schedule {
 
     /// True if a measurement is due, after one that left `room` bytes below the limit.
     fn is_due(&self, room: u64) -> bool {
-        let factor = if self.written > room {
-            URGENT_PAUSE_FACTOR
-        } else {
-            PAUSE_FACTOR
-        };
-        self.last
-            .is_none_or(|(ended, took)| self.written > 0 && ended.elapsed() >= took * factor)
+        self.last.is_none_or(|(ended, took)| {
+            let pause = if self.written * GROWTH_PER_BYTE_MAX > room {
+                took * URGENT_PAUSE_FACTOR
+            } else if self.is_growing {
+                took * GROWING_PAUSE_FACTOR
+            } else {
+                (took * PAUSE_FACTOR).min(PAUSE_MAX.max(took * GROWING_PAUSE_FACTOR))
+            };
+            self.written > 0 && ended.elapsed() >= pause
+        })
     }
 
     fn restart(&mut self, began: Instant) {
@@ -203,8 +221,6 @@ impl Schedule {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use super::*;
 
     #[test]
@@ -223,17 +239,7 @@ mod tests {
                 ..Statistics::default()
             });
         }
-        assert!(schedule.is_due(999) && !schedule.is_due(1000));
-    }
-
-    #[test]
-    fn a_value_that_cannot_be_counted_is_encoded() {
-        #[derive(Serialize)]
-        struct Flat {
-            #[serde(flatten)]
-            values: BTreeMap<&'static str, String>,
-        }
-        let values = [("key", "v".repeat(1000))].into();
-        assert!((1003..1020).contains(&bytes_of(&Flat { values })));
+        let room = 1000 * GROWTH_PER_BYTE_MAX;
+        assert!(schedule.is_due(room - 1) && !schedule.is_due(room));
     }
 }

@@ -2,21 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use quorate_machine::{NodeId, NodeSet, State};
+use quorate_machine::{CallId, NodeId, NodeSet, State};
 use quorate_protocols::consensus::raft::server::{Call, Event, Request, Server};
-use quorate_protocols::consensus::raft::{
-    Application, Durable, MemberChange, Outcome, Refusal, Role,
-};
+use quorate_protocols::consensus::raft::{Application, Durable, Outcome, Refusal, Role};
 use quorate_protocols::values::timeouts::Timeout;
+use quorate_roster::{self as roster, Logged, MemberError, Progress, RaftCall};
 use quorate_udp::{Deployment, Handle};
 use serde::Deserialize;
 use serde_json::json;
 
 use crate::failure::Failure;
-use crate::members::Raft;
+use crate::members::{Probes, Raft};
 use crate::pipeline::{BATCHES_VERSION, Session};
-use crate::raft_error::{MemberError, RaftError};
-use crate::roster::Logged;
 use crate::service::{BadSettings, Fields, Served};
 
 /// The longest command. It fits a message of QUIC, and exceeds a request on the client port.
@@ -175,76 +172,81 @@ pub(crate) fn status<A: Application>(state: &State<Server<A>>) -> Fields {
     fields
 }
 
-/// Adds `member add` and `member remove`.
+/// Adds `member add` and `member remove`. Raft itself says when it lacks a majority.
 pub(crate) fn with_membership<A: Application>(mut served: Served<Server<A>>) -> Served<Server<A>> {
-    served.as_raft = Some(|node| node);
-    served
+    served.probes = probes();
+    served.without_quorum()
 }
 
-impl<A: Application> Raft for Handle<Server<A>> {
-    fn leader(&self) -> Result<Option<NodeId>, RaftError> {
-        let me = self.id();
-        let leader = self.inspect(move |state, _| state.volatile.raft.role.leader(me));
-        leader.wait().map_err(RaftError::of_inspection)
-    }
-
-    fn logged(&self) -> Result<Logged, RaftError> {
-        let logged = self.inspect(|state, _| {
+pub(crate) fn probes<A: Application>() -> Probes<Server<A>> {
+    Probes {
+        progress: |state: &State<Server<A>>| {
             let raft = &state.volatile.raft;
-            Logged {
-                members: raft.members.membership,
-                commit: (raft.members.index <= raft.commit).then_some(raft.commit.0),
+            Progress {
+                applied: raft.commit.0,
+                fetched: raft
+                    .receiving
+                    .as_ref()
+                    .map_or(0, |snapshot| snapshot.offset),
             }
-        });
-        logged.wait().map_err(RaftError::of_inspection)
-    }
-
-    fn catch_up(&self) -> Result<(), RaftError> {
-        let outcome = self.call(Request::ReadIndex).wait();
-        outcome.map(drop).map_err(RaftError::of_read)
-    }
-
-    fn change(&self, change: MemberChange) -> Result<(), RaftError> {
-        let call = self.call_with(move |_, ids| Call::Members {
-            call_id: ids.call,
-            change,
-        });
-        match call.wait()? {
-            Some(Event::Replied { .. }) => Ok(()),
-            Some(Event::Refused { refusal, .. }) => Err(explain(refusal)),
-            _ => Err(RaftError::Unknown),
-        }
-    }
-
-    fn transfer(&self, to: NodeId) -> Result<(), RaftError> {
-        let call = self.call_with(move |_, ids| Call::Transfer {
-            call_id: ids.call,
-            to,
-        });
-        match call.wait()? {
-            Some(Event::Transferred { outcome, .. }) => match outcome {
-                Outcome::Yielded => Ok(()),
-                Outcome::TimedOut => Err(MemberError::NotTakenOver(to).into()),
-            },
-            Some(Event::Refused { refusal, .. }) => Err(explain(refusal)),
-            _ => Err(RaftError::Unknown),
-        }
+        },
+        raft: Some(Raft {
+            logged,
+            call,
+            outcome,
+        }),
+        has_liars: false,
     }
 }
 
-fn explain(refusal: Refusal) -> RaftError {
+fn logged<A: Application>(me: NodeId, state: &State<Server<A>>) -> Logged {
+    let raft = &state.volatile.raft;
+    Logged {
+        leader: raft.role.leader(me),
+        members: raft.members.membership,
+        commit: (raft.members.index <= raft.commit).then_some(raft.commit.0),
+    }
+}
+
+fn call<A: Application>(call_id: CallId, call: RaftCall) -> Call<A> {
+    match call {
+        RaftCall::CatchUp => Call::ReadIndex { call_id },
+        RaftCall::Members(change) => Call::Members { call_id, change },
+        RaftCall::Transfer(to) => Call::Transfer { call_id, to },
+    }
+}
+
+/// The outcome in an event that answers a client request.
+fn outcome<A: Application>(call: RaftCall, event: &Event<A>) -> Result<(), roster::Failure> {
+    if let Event::Refused { refusal, .. } = event {
+        Err(explain(*refusal))
+    } else if let Event::Transferred {
+        outcome: Outcome::TimedOut,
+        ..
+    } = event
+        && let RaftCall::Transfer(to) = call
+    {
+        Err(MemberError::NotTakenOver(to).into())
+    } else if let Event::Abandoned { .. } = event {
+        Err(roster::Failure::Unknown)
+    } else {
+        Ok(())
+    }
+}
+
+fn explain(refusal: Refusal) -> roster::Failure {
     match refusal {
-        Refusal::NotLeader => RaftError::NotLeader { leader: None },
-        Refusal::Busy => RaftError::Busy,
-        Refusal::TooLong { bytes_max } => RaftError::TooLong { bytes_max },
+        Refusal::NotLeader => roster::Failure::NotLeader,
         Refusal::NoQuorumAfterChange { voters, silent } => {
             MemberError::NoQuorum { voters, silent }.into()
         }
         Refusal::LearnerBehind { learner, .. } => MemberError::LearnerBehind(learner).into(),
-        // A step was valid when the leader checked it, so another change has come between.
+        // A step was valid when the leader checked it, so something else has come between.
         Refusal::TransferUnderWay
         | Refusal::ChangeUnderWay
         | Refusal::NoCommitInTerm
+        | Refusal::Busy
+        | Refusal::TooLong { .. }
         | Refusal::Invalid
         | Refusal::FixedMembers
         | Refusal::NoReads => MemberError::ChangeUnderWay.into(),

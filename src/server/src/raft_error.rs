@@ -1,9 +1,9 @@
 //! The ways in which a request to a node of Raft fails.
 
+use quorate_machine::NodeId;
 use quorate_machine::encoding::Unencodable;
-use quorate_machine::{NodeId, NodeSet};
+use quorate_roster::MemberError;
 use quorate_udp::CallError;
-use serde::{Deserialize, Serialize};
 
 use crate::failure::Failure;
 
@@ -86,59 +86,6 @@ pub enum RaftError {
     Member(#[from] MemberError),
 }
 
-/// The reason why a leader has refused a change of the members or of the leadership.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-#[non_exhaustive]
-pub enum MemberError {
-    /// The id is 64 or more.
-    #[error("ids end at 63, and are never used again")]
-    IdTooLarge,
-    /// The id belongs to a node with another key, or to one that was removed.
-    #[error("the id {} was given to another node, or is retired", .0.0)]
-    IdTaken(NodeId),
-    /// This member has the address or the key of the new node.
-    #[error("{0} has that address or key: remove {0} first")]
-    AddressTaken(NodeId),
-    /// No node could be reached with the new node's address or key, for this reason.
-    #[error("{0}")]
-    Unreachable(String),
-    /// The node to be promoted is no member.
-    #[error("{0} is no member: add it, with a new id if it was removed")]
-    NotAMember(NodeId),
-    /// The node to be removed was never added.
-    #[error("{0} has never been a member")]
-    NeverAMember(NodeId),
-    /// The node to be removed is the only voter.
-    #[error("{0} is the last voter")]
-    LastVoter(NodeId),
-    /// The node that is to lead has no vote.
-    #[error("{0} is no voter: promote it first")]
-    NotAVoter(NodeId),
-    /// The learner to be promoted lacks too much of the log.
-    #[error("{0} has not caught up: see that it runs and can reach the leader")]
-    LearnerBehind(NodeId),
-    /// The cluster would have no live majority after the change.
-    #[error(
-        "the voters would be {voters}, of which {silent} did not answer, so the cluster would \
-         stop: start those nodes, or remove them first"
-    )]
-    NoQuorum {
-        /// The voters after the change.
-        voters: NodeSet,
-        /// The voters after the change that did not answer the leader.
-        silent: NodeSet,
-    },
-    /// The node that is to lead did not take over in time.
-    #[error("{0} did not take over: see that it runs and can reach the other voters")]
-    NotTakenOver(NodeId),
-    /// The leader is still occupied with another change, or has only just been elected.
-    #[error("another change of the members or of the leader is under way")]
-    ChangeUnderWay,
-    /// The leader cannot store its list of members, for this reason.
-    #[error("{0}")]
-    NotStored(String),
-}
-
 fn not_leader(leader: Option<NodeId>) -> String {
     leader.map_or(NO_LEADER.into(), |leader| {
         format!("the leader, {leader}, has not taken the request")
@@ -193,8 +140,7 @@ impl From<RaftError> for Failure {
                 Member::LearnerBehind(_)
                 | Member::NoQuorum { .. }
                 | Member::NotTakenOver(_)
-                | Member::ChangeUnderWay
-                | Member::NotStored(_),
+                | Member::ChangeUnderWay,
             ) => Self::Refused,
             RaftError::Unencodable(_)
             | RaftError::TooLong { .. }

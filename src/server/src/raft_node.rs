@@ -5,27 +5,23 @@ mod status;
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 use std::{fmt, thread};
 
 use quorate_machine::NodeId;
 use quorate_protocols::consensus::raft::server::Request;
 use quorate_protocols::consensus::raft::{Guard as _, StateMachine};
+use quorate_roster::{Limits, Patience, Step};
 use quorate_udp::{Handle, Options, PublicKey, StartError, Stop};
 use tokio::sync::{oneshot, watch};
 
-use crate::config::{Config, ConfigError, Peer};
-use crate::members::{JoinError, MemberStep, Members};
-use crate::network::Site;
-use crate::raft::Settings;
-use crate::raft_error::{MemberError, RaftError};
+use crate::config::{Config, ConfigError, embedded_peer};
+use crate::members::{self, JoinError, Members};
+use crate::raft::{self, Settings};
+use crate::raft_error::RaftError;
 use crate::service::BadSettings;
 use crate::state_machine::{self, Catching, Replicated};
 pub use commands::Commands;
 pub use status::{Role, Status};
-
-/// The time for which a promotion waits for its learner to catch up.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A running node of a cluster that replicates `S`. Any node takes any request, and forwards it to
 /// the leader. The book's page "Embedding a node" shows a whole program.
@@ -34,7 +30,7 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
 pub struct RaftNode<S: StateMachine>(Arc<Shared<S>>);
 
 struct Shared<S: StateMachine> {
-    handle: Arc<Handle<Replicated<S>>>,
+    handle: Handle<Replicated<S>>,
     members: Arc<Members>,
     status: watch::Receiver<Status>,
 }
@@ -62,7 +58,7 @@ impl From<JoinError> for OpenError {
         match error {
             JoinError::Removed(node) => Self::Removed(node),
             JoinError::Roster(error) => error.into(),
-            JoinError::System(error) => StartError::System(error).into(),
+            JoinError::Start(error) => error.into(),
         }
     }
 }
@@ -88,15 +84,19 @@ impl<S: StateMachine> RaftNode<S> {
     /// See [`OpenError`].
     pub fn start(name: &str, options: &Options, settings: Settings) -> Result<Self, OpenError> {
         let deployment = state_machine::deployment::<S>(name, settings)?;
-        let mut site = Site::of_options(options)?;
-        let options = site.without_retired(options.clone());
-        let handle = deployment.start(&options, |options, fingerprint| {
-            site.bind(options, fingerprint)
-        })?;
-        let handle = Arc::new(handle);
+        let peer = |(id, key): (&NodeId, &_)| {
+            let by_address = options.peers.get(id).map(ToString::to_string);
+            let address = by_address.or_else(|| options.names.get(id).cloned())?;
+            Some(embedded_peer(*id, &address, *key))
+        };
+        let keys = options.keys.iter().flat_map(|keys| &keys.public);
+        let peers = keys.filter_map(peer).collect();
+        // An embedded node has no limit on its data.
+        let (options, probes) = (options.clone(), raft::probes());
+        let (handle, members) =
+            members::start(&deployment, options, peers, &probes, Limits::default)?;
         let status = status::watch(&handle)?;
-        let links = site.into_links().1.expect("a node of Raft has members");
-        let members = Members::start(handle.id(), Arc::clone(&handle) as _, links)?;
+        let members = Arc::new(members);
         Ok(Self(Arc::new(Shared {
             handle,
             members,
@@ -287,8 +287,7 @@ impl<S: StateMachine> RaftNode<S> {
         address: impl fmt::Display,
         key: PublicKey,
     ) -> Result<(), RaftError> {
-        self.take(MemberStep::Add(Peer::without_clients(id, &address, key)))
-            .await
+        self.take(Step::Add(embedded_peer(id, &address, key))).await
     }
 
     /// Makes a learner a voter. Waits up to a minute for it to catch up.
@@ -297,7 +296,7 @@ impl<S: StateMachine> RaftNode<S> {
     ///
     /// If it is no member, stays behind, or no majority answers in time.
     pub async fn promote(&self, id: NodeId) -> Result<(), RaftError> {
-        self.take(MemberStep::Promote(id.0)).await
+        self.take(Step::Promote(id.0)).await
     }
 
     /// Removes a member for ever, and revokes its key. The member itself is not told, so shut it
@@ -307,7 +306,7 @@ impl<S: StateMachine> RaftNode<S> {
     ///
     /// If the cluster would be left without a live majority, or no majority answers in time.
     pub async fn remove(&self, id: NodeId) -> Result<(), RaftError> {
-        self.take(MemberStep::Remove(id.0)).await
+        self.take(Step::Remove(id.0)).await
     }
 
     /// Makes a voter the leader.
@@ -316,41 +315,27 @@ impl<S: StateMachine> RaftNode<S> {
     ///
     /// If it is no voter, does not take over, or no majority answers in time.
     pub async fn transfer_leadership(&self, to: NodeId) -> Result<(), RaftError> {
-        self.take(MemberStep::Transfer(to.0)).await
+        self.take(Step::Transfer(to.0)).await
     }
 
     /// The address and the key of each member, this one included, for the options of a new node.
     pub fn peers(&self) -> Vec<(NodeId, String, PublicKey)> {
-        let peers = self.0.members.gossip.peers().into_values();
+        let peers = self.0.members.peers().into_iter();
         peers
             .filter_map(|peer| Some((NodeId(peer.id), peer.address, peer.key.parse().ok()?)))
             .collect()
     }
 
-    /// A step blocks, and is rare, so it gets a thread. That gives up once nobody waits for it.
-    async fn take(&self, step: MemberStep) -> Result<(), RaftError> {
+    /// To look up a name blocks, and is rare, so it gets a thread.
+    async fn take(&self, step: Step) -> Result<(), RaftError> {
         let members = Arc::clone(&self.0.members);
-        let timeout = self.0.handle.call_timeout();
-        let (sender, outcome) = oneshot::channel();
-        let take = move || {
-            let began = Instant::now();
-            let goes_on = |obstacle: &RaftError| {
-                let is_catching_up =
-                    matches!(obstacle, RaftError::Member(MemberError::LearnerBehind(_)));
-                let patience = if is_catching_up {
-                    CATCH_UP_TIMEOUT
-                } else {
-                    timeout
-                };
-                began.elapsed() < patience && !sender.is_closed()
-            };
-            let outcome = members.take(&step, goes_on);
-            let _ = sender.send(outcome.map(drop));
-        };
+        let (sender, prepared) = oneshot::channel();
         thread::Builder::new()
-            .spawn(take)
+            .spawn(move || sender.send(members.prepare(step)))
             .map_err(|_| RaftError::Busy)?;
-        outcome.await.unwrap_or(Err(RaftError::Unknown))
+        let change = prepared.await.map_err(|_| RaftError::Busy)??;
+        let outcome = self.0.members.take(change, Patience::Full).await;
+        outcome.unwrap_or(Err(RaftError::Unknown)).map(drop)
     }
 }
 
@@ -363,13 +348,5 @@ impl<S: StateMachine> Clone for RaftNode<S> {
 impl<S: StateMachine> fmt::Debug for RaftNode<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("RaftNode").field(&self.status()).finish()
-    }
-}
-
-impl<S: StateMachine> Drop for Shared<S> {
-    /// The thread of the members has the handle too, and ends only with the node.
-    fn drop(&mut self) {
-        // The node has logged any failure.
-        let _ = self.handle.shutdown();
     }
 }

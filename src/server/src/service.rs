@@ -1,6 +1,7 @@
 //! The interface by which a protocol is served, whether it is built in or a user's.
 
 mod own_protocol;
+mod running;
 
 use std::fmt::Debug;
 use std::future::ready;
@@ -9,19 +10,20 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use quorate_machine::protocol::{Answer, Calls};
-use quorate_machine::{Machine, NodeId, State};
-use quorate_udp::{CallError, Deployment, Handle, Options, StartError, Statistics, Stop};
+use quorate_machine::{Machine, NodeId, NodeSet, State};
+use quorate_udp::{Deployment, Handle};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 pub use crate::call_parser::Words;
 pub use crate::failure::Failure;
-use crate::members::Raft;
-use crate::network::Site;
+use crate::members::Probes;
+use crate::memory_estimate::bytes_of;
 use crate::pipeline::{BATCH_COMMANDS_MAX, Command, Replies, Session};
 pub use crate::pipeline::{KeyCommand, KeyReply};
-use crate::quota::{Measure, Quota, bytes_of};
+use crate::quota::{Measure, Usage};
+pub(crate) use running::{Running, Startable};
 
 /// A protocol under its name, as the commands `init` and `serve` know it.
 ///
@@ -146,16 +148,20 @@ pub struct Served<M: Machine> {
     /// The number of commands that `execute` can take at once.
     commands_max: usize,
     status: Status<M>,
-    /// Gives access to the members, if the machine is Raft.
-    pub(crate) as_raft: Option<fn(Arc<Handle<M>>) -> Arc<dyn Raft>>,
+    pub(crate) probes: Probes<M>,
+    pub(crate) quorum: Quorum<M>,
     pub(crate) measure: Measure<M>,
     /// Tells whether the request in the words of `CALL` may add data.
     pub(crate) adds_data: AddsData<M>,
-    /// False if a peer may be Byzantine. It must not stop all writes by claiming to be full.
-    pub(crate) trusts_peers: bool,
+    /// Says how long the record of a deleted key stays, if there is one.
+    tombstones: Option<&'static str>,
+    /// Tells whether a command that adds no data would leave a record of an absent key.
+    pub(crate) leaves_record: fn(&State<M>, &Command) -> bool,
 }
 
 pub(crate) type Task<'a, T = Replies> = Pin<Box<dyn Future<Output = T> + 'a>>;
+/// Gets a node's state and all nodes. Returns some of those, and how many of them it must hear.
+type Quorum<M> = Arc<dyn Fn(&State<M>, NodeSet) -> (NodeSet, usize) + Send + Sync>;
 type Status<M> = Arc<dyn Fn(NodeId, &State<M>) -> Fields + Send + Sync>;
 type AddsData<M> = Box<
     dyn for<'a> Fn(&'a Handle<M>, &'a [String]) -> Task<'a, Result<bool, Failure>> + Send + Sync,
@@ -208,10 +214,12 @@ impl<M: Machine> Served<M> {
             execute: boxed(execute),
             commands_max: BATCH_COMMANDS_MAX,
             status: Arc::new(|_, _| Fields::new()),
-            as_raft: None,
-            measure: |durable| bytes_of(&durable),
+            probes: Probes::default(),
+            quorum: Arc::new(|_, all| (all, all.majority())),
+            measure: |durable| Usage::of_data(bytes_of(&durable)),
             adds_data: Box::new(|_, _| Box::pin(ready(Ok(true)))),
-            trusts_peers: true,
+            tombstones: None,
+            leaves_record: |_, _| false,
         }
     }
 
@@ -287,6 +295,29 @@ impl<M: Machine> Served<M> {
         self
     }
 
+    /// Declares that a node serves without its peers. By default, one that hears no majority of the
+    /// nodes fails `status` and `/readyz`.
+    #[must_use]
+    pub fn without_quorum(self) -> Self {
+        self.needing(|_, all| (all, 0))
+    }
+
+    pub(crate) fn needing(
+        mut self,
+        quorum: impl Fn(&State<M>, NodeSet) -> (NodeSet, usize) + Send + Sync + 'static,
+    ) -> Self {
+        self.quorum = Arc::new(quorum);
+        self
+    }
+
+    /// Says, in the refusal of a full store, how long the record of a deleted key stays, as in "for
+    /// ever".
+    #[must_use]
+    pub fn keeping_tombstones(mut self, how_long: &'static str) -> Self {
+        self.tombstones = Some(how_long);
+        self
+    }
+
     /// Adds fields to `status`. `fields` runs on the node's thread, so it should be quick.
     #[must_use]
     pub fn status(mut self, fields: fn(&State<M>) -> Fields) -> Self {
@@ -340,131 +371,5 @@ impl Json {
             fields.remove("call_id");
         }
         Self(Value::Object(outer).to_string())
-    }
-}
-
-/// A [`Served`] of any machine. This trait and the next are all that is compiled for each machine.
-pub(crate) trait Startable: Send + Sync {
-    fn has_membership(&self) -> bool;
-    fn bootstrap(&self, options: &Options) -> Result<(), StartError>;
-    fn start(
-        self: Arc<Self>,
-        options: &Options,
-        site: &mut Site,
-    ) -> Result<Box<dyn Running>, StartError>;
-}
-
-/// A running node of any machine.
-pub(crate) trait Running: Send + Sync {
-    /// The number of commands that `execute` can take at once.
-    fn commands_max(&self) -> usize;
-    /// See [`Served::batched`].
-    fn execute<'a>(&'a self, session: &'a mut Session, commands: &'a [Command]) -> Task<'a>;
-    fn status(&self) -> Result<(Fields, Statistics), CallError>;
-    fn obstacle(&self) -> Result<Option<String>, CallError>;
-    fn raft(&self) -> Option<Arc<dyn Raft>>;
-    fn join(&self) -> Result<(), Stop>;
-    fn shutdown(&self) -> Result<(), Stop>;
-}
-
-impl<M: Machine> Startable for Served<M> {
-    fn has_membership(&self) -> bool {
-        self.as_raft.is_some()
-    }
-
-    fn bootstrap(&self, options: &Options) -> Result<(), StartError> {
-        self.deployment.bootstrap(options)
-    }
-
-    fn start(
-        self: Arc<Self>,
-        options: &Options,
-        site: &mut Site,
-    ) -> Result<Box<dyn Running>, StartError> {
-        let bind = |options: &Options, fingerprint| site.bind(options, fingerprint);
-        let handle = Arc::new(self.deployment.start(options, bind)?);
-        site.quota.watch(&handle, self.measure)?;
-        Ok(Box::new(Started {
-            served: self,
-            handle,
-            quota: Arc::clone(&site.quota),
-        }))
-    }
-}
-
-struct Started<M: Machine> {
-    served: Arc<Served<M>>,
-    handle: Arc<Handle<M>>,
-    quota: Arc<Quota>,
-}
-
-impl<M: Machine> Started<M> {
-    /// Executes the first commands if they add no data, and otherwise refuses the first.
-    async fn execute_when_full(
-        &self,
-        session: &mut Session,
-        commands: &[Command],
-        refusal: String,
-    ) -> Replies {
-        let is_get_or_del = |command: &Command| {
-            matches!(
-                command,
-                Command::Key(KeyCommand::Get(_) | KeyCommand::Del(_))
-            )
-        };
-        let adds_data = match &commands[0] {
-            Command::Call(words) => (self.served.adds_data)(&self.handle, words).await,
-            command @ Command::Key(_) => Ok(!is_get_or_del(command)),
-        };
-        match adds_data {
-            Ok(false) => {
-                let later = commands[1..].iter().take_while(|next| is_get_or_del(next));
-                let harmless = &commands[..=later.count()];
-                (self.served.execute)(&self.handle, session, harmless).await
-            }
-            Ok(true) => vec![Err(Failure::Failed(refusal))],
-            Err(failure) => vec![Err(failure)],
-        }
-    }
-}
-
-impl<M: Machine> Running for Started<M> {
-    fn commands_max(&self) -> usize {
-        self.served.commands_max
-    }
-
-    fn execute<'a>(&'a self, session: &'a mut Session, commands: &'a [Command]) -> Task<'a> {
-        match self.quota.refusal(self.served.trusts_peers) {
-            None => (self.served.execute)(&self.handle, session, commands),
-            Some(refusal) => Box::pin(self.execute_when_full(session, commands, refusal)),
-        }
-    }
-
-    fn status(&self) -> Result<(Fields, Statistics), CallError> {
-        let fields = Arc::clone(&self.served.status);
-        let id = self.handle.id();
-        let (mut fields, statistics) = self
-            .handle
-            .inspect(move |state, statistics| (fields(id, state), statistics))
-            .wait()?;
-        fields.push(("stored_bytes", self.quota.bytes().into()));
-        Ok((fields, statistics))
-    }
-
-    fn obstacle(&self) -> Result<Option<String>, CallError> {
-        let obstacle = self.handle.obstacle().wait()?;
-        Ok(obstacle.or_else(|| self.quota.refusal(self.served.trusts_peers)))
-    }
-
-    fn raft(&self) -> Option<Arc<dyn Raft>> {
-        Some(self.served.as_raft?(Arc::clone(&self.handle)))
-    }
-
-    fn join(&self) -> Result<(), Stop> {
-        self.handle.join()
-    }
-
-    fn shutdown(&self) -> Result<(), Stop> {
-        self.handle.shutdown()
     }
 }

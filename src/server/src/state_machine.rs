@@ -16,14 +16,16 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use quorate_machine::State;
 use quorate_protocols::consensus::raft::server::{Request, Server};
 use quorate_protocols::consensus::raft::{
-    Application as _, Applied, Encoded, Guard, Instruction, Panicked, StateMachine, UserApplication,
+    Application as _, Applied, Encoded, Guard, Instruction, Panicked, Role, StateMachine,
+    UserApplication,
 };
 use quorate_udp::{CallError, Deployment, Handle, Pending};
 use serde_json::json;
 
 use crate::failure::Failure;
+use crate::memory_estimate::bytes_of;
 use crate::pipeline::{Command, Replies, Session, parse};
-use crate::quota::bytes_of;
+use crate::quota::Usage;
 use crate::raft::{self, COMMAND_BYTES_MAX, Settings};
 use crate::raft_error::RaftError;
 use crate::service::{BadSettings, Fields, Json, Served, Service};
@@ -56,9 +58,8 @@ pub fn service<S: StateMachine>(name: &str) -> Service {
         served.measure = |durable| {
             let application = raft::latest_values(durable);
             // A state of an earlier version can be reached only through its encoding.
-            application
-                .get()
-                .map_or_else(|| bytes_of(&application), bytes_of)
+            let state = application.get();
+            Usage::of_data(state.map_or_else(|| bytes_of(&application), bytes_of))
         };
         Ok(raft::with_membership(served.status(status)))
     })
@@ -286,7 +287,16 @@ fn status<S: StateMachine>(state: &State<Replicated<S>>) -> Fields {
     let mut fields = raft::status(state);
     fields.push(("state_version", json!(application.current_version())));
     fields.push(("program_version", json!(S::VERSION)));
-    let fault = application.snapshot_fault();
+    let mut fault = application.snapshot_fault().map(str::to_owned);
+    if let Role::Leader(leader) = &state.volatile.raft.role {
+        for (follower, progress) in &leader.progress {
+            let stuck = progress.sending.as_ref().and_then(|sending| {
+                UserApplication::transfer_fault(&sending.snapshot.store, &sending.cursor.place)
+            });
+            fault =
+                fault.or(stuck.map(|why| format!("{follower} cannot be sent the state: {why}")));
+        }
+    }
     fields.extend(fault.map(|reason| ("snapshot_fault", json!(reason))));
     fields
 }

@@ -10,12 +10,17 @@ use quorate_machine::protocol::{Answer, CallIds};
 use quorate_machine::{CallId, Machine, State};
 
 use crate::call_error::CallError;
+use crate::companion::Companion;
 use crate::deadlines::Deadlines;
 use crate::queue::{Call, Inspection, Observer, QUEUE_MAX, Queue, Respond};
 
 /// No further client request begins while those in progress have this
-/// [size](quorate_machine::protocol::Calls::request_bytes).
+/// [size](quorate_machine::protocol::Calls::request_bytes), together with the [`Abandoned`] ones.
 const IN_PROGRESS_BYTES_MAX: usize = 16 << 20;
+/// The least size of an abandoned request, since a machine keeps more than its encoding.
+const ABANDONED_BYTES_MIN: usize = 1 << 10;
+/// For each so many abandoned bytes beyond the limit, the next trial waits another second.
+const EXCESS_BYTES_PER_SECOND: usize = 64 << 10;
 /// Further requests wait for the next turn, so that callers cannot starve timers and messages.
 const REQUESTS_PER_TURN_MAX: usize = 256;
 /// Inspections have no timeout, and a caller may need one before each request. So a burst of them
@@ -38,6 +43,33 @@ struct InProgress<M: Machine> {
     is_uncertain: bool,
 }
 
+/// The client requests that have timed out, and that the machine may still hold. They count until
+/// it answers them, or replies to any request.
+///
+/// A machine may also have dropped them without an answer. So while they take all room, one request
+/// at a time is let through as a trial, after a pause that grows with each.
+#[derive(Default)]
+struct Abandoned {
+    sizes: BTreeMap<CallId, usize>,
+    bytes: usize,
+    next_trial: Duration,
+}
+
+impl Abandoned {
+    fn add(&mut self, id: CallId, bytes: usize, now: Duration) {
+        self.remove(id);
+        let bytes = bytes.max(ABANDONED_BYTES_MIN);
+        self.sizes.insert(id, bytes);
+        self.bytes += bytes;
+        let excess = self.bytes.saturating_sub(IN_PROGRESS_BYTES_MAX);
+        self.next_trial = now + Duration::from_secs((excess / EXCESS_BYTES_PER_SECOND) as u64);
+    }
+
+    fn remove(&mut self, id: CallId) {
+        self.bytes -= self.sizes.remove(&id).unwrap_or(0);
+    }
+}
+
 pub(crate) struct Callers<M: Machine> {
     queue: Arc<Queue<M>>,
     /// For the client requests that wait for room: each time at which some were first seen, with
@@ -48,6 +80,7 @@ pub(crate) struct Callers<M: Machine> {
     random: fastrand::Rng,
     in_progress: BTreeMap<CallId, InProgress<M>>,
     in_progress_bytes: usize,
+    abandoned: Abandoned,
     /// When each client request in progress is retried or, while an attempt is under way, expires.
     deadlines: Deadlines<CallId>,
     /// The last ids of the clients without a request in progress. Protocols remember a bounded
@@ -59,6 +92,7 @@ pub(crate) struct Callers<M: Machine> {
     inspections: Vec<Inspection<M>>,
     subscribers: Vec<flume::Sender<M::Event>>,
     observers: Vec<Observer<M>>,
+    pub(crate) companion: Option<Companion<M>>,
 }
 
 impl<M: Machine> Drop for Callers<M> {
@@ -80,12 +114,14 @@ impl<M: Machine> Callers<M> {
             random: fastrand::Rng::with_seed(seed),
             in_progress: BTreeMap::new(),
             in_progress_bytes: 0,
+            abandoned: Abandoned::default(),
             deadlines: Deadlines::default(),
             idle_clients: Vec::new(),
             awaiting_flush: Vec::new(),
             inspections: Vec::new(),
             subscribers: Vec::new(),
             observers: Vec::new(),
+            companion: None,
         }
     }
 
@@ -112,7 +148,7 @@ impl<M: Machine> Callers<M> {
     /// True if another client request may begin, after `count` further ones with `bytes`.
     fn has_room(&self, count: usize, bytes: usize) -> bool {
         self.in_progress.len() + count < QUEUE_MAX
-            && self.in_progress_bytes + bytes < IN_PROGRESS_BYTES_MAX
+            && self.in_progress_bytes + self.abandoned.bytes + bytes < IN_PROGRESS_BYTES_MAX
     }
 
     /// A request that began any later would most likely end with an unknown outcome.
@@ -134,6 +170,7 @@ impl<M: Machine> Callers<M> {
                 calls.extend(call.retry.clone());
                 self.deadlines.set(id, call.expires_at);
             } else {
+                self.abandoned.add(id, call.bytes, now);
                 self.finish(id, Err(CallError::Unknown));
             }
         }
@@ -168,6 +205,7 @@ impl<M: Machine> Callers<M> {
         requests.is_woken = false;
         self.subscribers.append(&mut requests.subscribers);
         let mut observers = std::mem::take(&mut requests.observers);
+        let companion = requests.companion.take();
         let inspections = from_fn(|| Some(requests.inspections.pop_first()?.1));
         self.inspections
             .extend(inspections.take(INSPECTIONS_PER_TURN_MAX));
@@ -191,14 +229,18 @@ impl<M: Machine> Callers<M> {
                 self.arrivals.pop_front();
                 continue;
             };
+            let is_trial =
+                calls.is_empty() && self.in_progress.is_empty() && self.abandoned.next_trial <= now;
             let has_room = calls.len() < REQUESTS_PER_TURN_MAX && self.has_room(calls.len(), bytes);
-            if !has_room && (arrived_at == now || now < self.end_of_wait(arrived_at)) {
+            if !(has_room || is_trial) && (arrived_at == now || now < self.end_of_wait(arrived_at))
+            {
                 break;
             }
             bytes += first.get().bytes;
             calls.push((arrived_at, first.remove()));
         }
         drop(requests);
+        self.companion = companion.or(self.companion.take());
         observers.retain_mut(|observe| observe(state));
         self.observers.append(&mut observers);
         calls
@@ -251,6 +293,10 @@ impl<M: Machine> Callers<M> {
     }
 
     fn on_answer(&mut self, id: CallId, answer: &Answer<()>, event: M::Event, now: Duration) {
+        match answer {
+            Answer::Reply(()) => self.abandoned = Abandoned::default(),
+            Answer::Refused | Answer::Unknown => self.abandoned.remove(id),
+        }
         let Some(call) = self.in_progress.get_mut(&id) else {
             return;
         };

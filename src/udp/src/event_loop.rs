@@ -18,6 +18,7 @@ use quorate_machine::{
 
 use crate::callers::Callers;
 use crate::clock::Clock;
+use crate::companion::Turn;
 use crate::deadlines::Deadlines;
 use crate::network::guarded::Guarded;
 use crate::network::{Network, Statistics, Transport};
@@ -97,6 +98,7 @@ pub struct EventLoop<M: Machine> {
     own_messages: Vec<Input<M>>,
     last_check: Check<M::Durable>,
     next_journal_check: Duration,
+    companion_due_at: Option<Duration>,
 }
 
 /// A check of the invariant that has passed.
@@ -137,6 +139,7 @@ impl<M: Machine> EventLoop<M> {
             timers: Deadlines::default(),
             own_messages: Vec::new(),
             next_journal_check: Duration::ZERO,
+            companion_due_at: None,
         };
         node.journal.set_codec(M::CODEC);
         node.flush_and_send(Some(sealed))?;
@@ -228,6 +231,7 @@ impl<M: Machine> EventLoop<M> {
             self.timers.earliest(),
             self.callers.next_deadline(),
             self.network.guard.next_deadline(),
+            self.companion_due_at,
             (!self.own_messages.is_empty()).then_some(Duration::ZERO),
         ];
         deadlines.into_iter().flatten().min()
@@ -356,7 +360,9 @@ impl<M: Machine> EventLoop<M> {
             self.commit(&[])?;
         }
         let Some(batch) = batch else {
-            self.network.release(self.clock.now());
+            let now = self.clock.now();
+            self.network.release(now);
+            self.run_companion(&[], now)?;
             self.network.flush();
             return Ok(());
         };
@@ -396,8 +402,25 @@ impl<M: Machine> EventLoop<M> {
                 self.network.send(*to, &bytes, now);
             }
         }
+        self.run_companion(&events, now)?;
         self.network.flush();
         self.callers.publish(&self.state, events, now);
+        Ok(())
+    }
+
+    fn run_companion(&mut self, events: &[M::Event], now: Duration) -> Result<(), Stop> {
+        let received = mem::take(&mut self.network.for_companion);
+        if let Some(companion) = &mut self.callers.companion {
+            let due_at = companion(Turn {
+                now,
+                state: &self.state,
+                events,
+                received,
+                send: &mut |peer, message| self.network.send_to_companion(peer, message),
+                call: &mut |call| self.own_messages.push(Input::Call(call)),
+            });
+            self.companion_due_at = Some(due_at.map_err(Stop::Remedy)?);
+        }
         Ok(())
     }
 }

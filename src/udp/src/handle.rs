@@ -13,6 +13,7 @@ use quorate_machine::{Machine, NodeId, State};
 
 use crate::call_error::CallError;
 use crate::callers::Callers;
+use crate::companion::Turn;
 use crate::event_loop::{EventLoop, Stop};
 use crate::network::Statistics;
 use crate::options::Options;
@@ -237,6 +238,23 @@ impl<M: Machine> Handle<M> {
     ) -> Result<(), CallError> {
         let mut requests = self.open_queue()?;
         requests.observers.push(Box::new(look));
+        self.wake(requests);
+        Ok(())
+    }
+
+    /// Runs `companion` on the node's thread at the end of each turn, in place of any earlier one.
+    /// It can drive a second state machine, which shares the node's links. It returns the time by
+    /// which it needs another turn, or the reason why the node must stop.
+    ///
+    /// # Errors
+    ///
+    /// [`CallError::Stopped`].
+    pub fn accompany(
+        &self,
+        companion: impl FnMut(Turn<'_, M>) -> Result<Duration, String> + Send + 'static,
+    ) -> Result<(), CallError> {
+        let mut requests = self.open_queue()?;
+        requests.companion = Some(Box::new(companion));
         self.wake(requests);
         Ok(())
     }

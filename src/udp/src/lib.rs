@@ -75,6 +75,7 @@
 mod call_error;
 mod callers;
 mod clock;
+mod companion;
 mod deadlines;
 mod deployment;
 mod description;
@@ -91,6 +92,7 @@ mod udp;
 
 pub use call_error::CallError;
 pub use clock::Clock;
+pub use companion::Turn;
 pub use deployment::{Deployment, StartError};
 pub use event_loop::{EventLoop, Io, Stop};
 pub use handle::{Handle, Pending, Session};

@@ -11,6 +11,7 @@ use std::time::Duration;
 use quorate_machine::NodeId;
 use tracing::{error, info, warn};
 
+use crate::companion::PREFIX;
 use guarded::Guarded;
 
 /// A peer is silent once it has ignored this many messages, over at least this time. The time
@@ -127,6 +128,8 @@ pub(crate) struct Network {
     node: NodeId,
     transport: Box<dyn Transport>,
     pub(crate) guard: Guarded,
+    /// The messages for the companion that have arrived in this turn.
+    pub(crate) for_companion: Vec<(NodeId, Vec<u8>)>,
     statistics: Statistics,
     unanswered: BTreeMap<NodeId, Unanswered>,
     logged: BTreeSet<Problem>,
@@ -138,6 +141,7 @@ impl Network {
             node,
             transport,
             guard,
+            for_companion: Vec::new(),
             statistics: Statistics::default(),
             unanswered: BTreeMap::new(),
             logged: BTreeSet::new(),
@@ -177,6 +181,11 @@ impl Network {
         }
     }
 
+    pub(crate) fn send_to_companion(&mut self, peer: NodeId, message: &[u8]) {
+        let message = [PREFIX, message].concat();
+        self.guard.send_aside(&mut *self.transport, peer, &message);
+    }
+
     /// Passes each message that has arrived to `decode`, whose error says why it does not fit.
     pub(crate) fn receive(
         &mut self,
@@ -187,6 +196,9 @@ impl Network {
             Received::Message(peer, bytes) => {
                 if !self.guard.receive(peer, bytes) {
                     return;
+                }
+                if let Some(message) = bytes.strip_prefix(PREFIX) {
+                    return self.for_companion.push((peer, message.into()));
                 }
                 self.unanswered.remove(&peer);
                 if self.statistics.silent_peers.remove(&peer) {

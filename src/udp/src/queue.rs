@@ -11,6 +11,7 @@ use quorate_machine::protocol::CallIds;
 use quorate_machine::{Machine, State};
 
 use crate::call_error::CallError;
+use crate::companion::Companion;
 use crate::network::Statistics;
 
 /// The limit on client requests in progress, on queued requests whose callers have gone, and on the
@@ -44,6 +45,7 @@ pub(crate) struct Requests<M: Machine> {
     pub(crate) inspections: BTreeMap<u64, Inspection<M>>,
     pub(crate) subscribers: Vec<flume::Sender<M::Event>>,
     pub(crate) observers: Vec<Observer<M>>,
+    pub(crate) companion: Option<Companion<M>>,
     pub(crate) next_number: u64,
     /// True if the loop was woken and has yet to look at the queue, which saves waking it again.
     pub(crate) is_woken: bool,
@@ -65,6 +67,7 @@ impl<M: Machine> Default for Queue<M> {
             inspections: BTreeMap::new(),
             subscribers: Vec::new(),
             observers: Vec::new(),
+            companion: None,
             next_number: 0,
             is_woken: false,
             wants_stop: false,
@@ -87,8 +90,9 @@ impl<M: Machine> Queue<M> {
         let inspections = std::mem::take(&mut requests.inspections);
         let subscribers = std::mem::take(&mut requests.subscribers);
         let observers = std::mem::take(&mut requests.observers);
+        let companion = requests.companion.take();
         drop(requests);
-        drop((subscribers, observers));
+        drop((subscribers, observers, companion));
         for call in calls.into_values() {
             (call.respond)(Err(CallError::Stopped));
         }

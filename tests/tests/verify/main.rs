@@ -112,14 +112,14 @@ fn main() -> ExitCode {
 /// The protocols, the CAP matrix, and the adapter's own state machine.
 fn suites() -> Vec<Suite> {
     let mut suites = registry::suites();
-    suites.push(quorate_adapter_models::suite());
+    suites.extend(quorate_adapter_models::suites());
     suites
 }
 
 /// The suites that the book's pages and tables describe.
 fn in_book(registry: &[Suite]) -> impl Iterator<Item = &Suite> {
     let suites = registry.iter();
-    suites.filter(|suite| suite.name != quorate_adapter_models::NAME)
+    suites.filter(|suite| !quorate_adapter_models::NAMES.contains(&suite.name))
 }
 
 /// Separates the tests that this run would ignore, so that it does not print a line for each.

@@ -21,7 +21,7 @@ fn main() -> ExitCode {
     quorate_distributed_search::install();
     let mut registry = quorate_models::registry();
     registry.push(quorate_models::cap_matrix());
-    registry.push(quorate_adapter_models::suite());
+    registry.extend(quorate_adapter_models::suites());
     let prove = Prove::augment_args(clap::Command::new("prove")).display_order(1);
     let parser = quorate_checker::cli::parser(&registry).subcommand(prove);
     let simulations = quorate_models::simulations();

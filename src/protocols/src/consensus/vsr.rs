@@ -352,6 +352,7 @@ impl Protocol for Vsr {
             (Timer::Resend, ViewChanges::OnTimeout) => resend(node),
             (Timer::Resend, ViewChanges::ByMajority) => {
                 check_quorum(node);
+                refuse_waiting_calls(node);
                 resend(node);
             }
             (Timer::Timeout, ViewChanges::OnTimeout) => {
@@ -546,6 +547,17 @@ fn send_request(node: &mut Replica) {
         node.volatile.calls.pop_front();
         node.volatile.answered += 1;
         node.refuse(id);
+    }
+}
+
+/// Without a primary, the requests behind the outstanding one would pile up, and fill the log long
+/// after their callers have gone. No replica has seen them, so they can be refused.
+fn refuse_waiting_calls(node: &mut Replica) {
+    let volatile = &mut node.volatile;
+    if (volatile.is_recovering() || !volatile.suspecting.is_empty()) && volatile.calls.len() > 1 {
+        for (id, _) in volatile.calls.split_off(1) {
+            node.refuse(id);
+        }
     }
 }
 
@@ -1009,7 +1021,7 @@ impl Space {
 
     /// True if the log takes no request at all. That begins while requests like the earlier ones
     /// still fit, so that their refusal and the replica's [obstacle](Protocol::obstacle) coincide.
-    fn is_full(self) -> bool {
+    pub fn is_full(self) -> bool {
         let reserve = self.longest.saturating_mul(2).min(self.bytes_max / 4);
         self.bytes > self.bytes_max - reserve
     }

@@ -7,14 +7,17 @@ use std::time::SystemTime;
 
 use quorate_machine::{NodeId, NodeSet, State};
 use quorate_protocols::storage::rebalance::client::{Rejection, Request, Timed};
-use quorate_protocols::storage::rebalance::{FACTOR, Rebalance};
+use quorate_protocols::storage::rebalance::{Durable, FACTOR, Rebalance};
 use quorate_protocols::values::kv::Reply;
 use quorate_udp::{CallError, Deployment, Handle};
 use serde::{Deserialize, Serialize};
 
 use super::timeouts::Timeouts;
-use super::{failed, key_value, no_increment};
+use super::{UNTIL_ALL_HAVE_THEM, failed, key_value, no_increment};
 use crate::failure::Failure;
+use crate::memory_estimate::{ENTRY_BYTES, bytes_of};
+use crate::pipeline::{Command, parse};
+use crate::quota::Usage;
 use crate::service::{BadSettings, Fields, KeyCommand, KeyReply, Served, Service};
 
 /// All nodes must agree on these for ever, apart from the timeouts.
@@ -46,7 +49,9 @@ enum Writes {
 
 pub(super) fn service() -> Service {
     Service::with_settings("database", 1..=64, |name, settings: Settings, founders| {
-        let served = Served::new(
+        let members = NodeSet::first(founders.saturating_sub(settings.spares));
+        let quorum = factor(&settings, members) as usize / 2 + 1;
+        let mut served = Served::new(
             deployment(name, &settings, founders)?,
             async move |node, words| {
                 let reply = call(node, words.parse()?).await?;
@@ -54,8 +59,20 @@ pub(super) fn service() -> Service {
             },
         );
         let execute = async move |node: &_, command| execute(node, settings.writes, command).await;
+        served.measure = measure;
+        served.leaves_record = leaves_promise;
+        let tombstones = match settings.spares {
+            0 => UNTIL_ALL_HAVE_THEM,
+            _ => "for ever, since the ring has spares",
+        };
+        let ring = move |state: &State<Rebalance>| {
+            let view = state.durable.view.as_ref();
+            view.map_or(members, |view| view.next().members())
+        };
         Ok(served
             .keys(execute)
+            .needing(move |state, _| (ring(state), quorum))
+            .keeping_tombstones(tombstones)
             .adding_data_if(adds_data)
             .status(fields))
     })
@@ -72,6 +89,45 @@ fn adds_data(request: &Request) -> bool {
         | Request::Join { .. }
         | Request::Leave { .. } => false,
     }
+}
+
+/// Even a read of an absent key needs a ballot, whose promise only a collection removes.
+fn measure(durable: Durable) -> Usage {
+    let database = &durable.database;
+    let promises = database.promises.iter();
+    let bare = promises.filter(|(key, _)| !database.table.cells.contains_key(*key));
+    let of_reads = bare.map(|entry| ENTRY_BYTES + bytes_of(&entry)).sum();
+    Usage {
+        of_data: bytes_of(&durable) - of_reads,
+        of_reads,
+    }
+}
+
+/// True if a command might leave the promise of a key that has no value.
+fn leaves_promise(state: &State<Rebalance>, command: &Command) -> bool {
+    let key = match command {
+        Command::Key(KeyCommand::Get(key) | KeyCommand::Del(key)) => key.clone(),
+        Command::Key(KeyCommand::Set(..) | KeyCommand::Incr(_)) => return false,
+        Command::Call(words) => match parse(words) {
+            Ok(
+                Request::Get { key }
+                | Request::Delete { key }
+                | Request::CompareAndSwap {
+                    key,
+                    expected: Some(_),
+                    ..
+                },
+            ) => key,
+            Ok(_) | Err(_) => return false,
+        },
+    };
+    let database = &state.durable.database;
+    !database.table.cells.contains_key(&key) && !database.promises.contains_key(&key)
+}
+
+fn factor(settings: &Settings, members: NodeSet) -> u32 {
+    let default = u32::try_from(members.len()).map_or(FACTOR, |count| count.min(FACTOR));
+    settings.replication_factor.unwrap_or(default)
 }
 
 /// The machine knows no config file, so its own text names no setting.
@@ -101,8 +157,7 @@ fn deployment(
     }
     let members = NodeSet::first(founders - settings.spares);
     let spares = NodeSet::first(founders).difference(members);
-    let default_factor = u32::try_from(members.len()).map_or(FACTOR, |count| count.min(FACTOR));
-    let factor = settings.replication_factor.unwrap_or(default_factor);
+    let factor = factor(settings, members);
     let racks = racks(&settings.racks, founders)?;
     let writes = settings.writes;
     let parameters = (writes, factor, spares, racks.clone());

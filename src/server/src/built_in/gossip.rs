@@ -7,7 +7,7 @@ use quorate_protocols::storage::gossip::Gossip;
 use quorate_protocols::storage::gossip::client::{Rejection, Request, Siblings};
 use quorate_udp::{Handle, Pending};
 
-use super::{failed, no_increment, tunable};
+use super::{UNTIL_ALL_HAVE_THEM, failed, no_increment, tunable};
 use crate::failure::Failure;
 use crate::pipeline::{Command, Replies, Session, parse};
 use crate::service::{Json, KeyCommand, KeyReply, Served, Service};
@@ -18,6 +18,8 @@ pub(super) fn service() -> Service {
     let gossip = |me, members: NodeSet| Gossip::new(me, members.into());
     tunable("gossip", 1..=64, gossip, |deployment| {
         Served::batched(deployment, execute)
+            .without_quorum()
+            .keeping_tombstones(UNTIL_ALL_HAVE_THEM)
             .adding_data_if(|request| matches!(request, Request::Put { .. }))
     })
 }

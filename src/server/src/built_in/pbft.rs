@@ -9,14 +9,16 @@ use quorate_protocols::consensus::pbft::{
 };
 use quorate_protocols::values::kv::Operation;
 use quorate_protocols::values::timeouts::Timeout;
+use quorate_roster::Progress;
 use quorate_udp::{Deployment, Handle};
 
 use super::groups::Groups;
 use super::key_value;
 use super::timeouts::{Settings, Tunable};
 use crate::failure::Failure;
+use crate::memory_estimate::bytes_of;
 use crate::pipeline::{BATCHES_VERSION, Command, Replies, Session};
-use crate::quota::bytes_of;
+use crate::quota::Usage;
 use crate::service::{Fields, Served, Service};
 
 type Replica = Pbft<DeployedKeys>;
@@ -35,8 +37,10 @@ pub(super) fn service() -> Service {
             async move |node, session, commands| execute(node, &groups, session, commands).await,
         );
         // The checkpoints share their memory with these values, and still hold deleted ones.
-        served.measure = |durable| bytes_of(&durable.service.values);
-        served.trusts_peers = false;
+        served.measure = |durable| Usage::of_data(bytes_of(&durable.service.values));
+        served.probes.has_liars = true;
+        served.probes.progress = progress;
+        let served = served.needing(|_, all| super::byzantine_quorum(all));
         Ok(served.adding_data_if(key_value::adds_data).status(fields))
     })
 }
@@ -57,6 +61,14 @@ async fn execute(
         Ok(session.call(node, operation).await?)
     };
     groups.execute(session, commands, call).await
+}
+
+fn progress(state: &State<Replica>) -> Progress {
+    let fetching = state.volatile.fetching.as_ref();
+    Progress {
+        applied: state.durable.service.executed.0,
+        fetched: fetching.map_or(0, |fetching| fetching.service.values.len() as u64),
+    }
 }
 
 fn fields(state: &State<Replica>) -> Fields {

@@ -10,7 +10,7 @@ use quorate_udp::Handle;
 use serde::Deserialize;
 
 use super::timeouts::Timeouts;
-use super::{fallible, no_increment};
+use super::{FOR_EVER, fallible, no_increment};
 use crate::failure::Failure;
 use crate::service::{BadSettings, KeyCommand, KeyReply, Service};
 
@@ -37,7 +37,8 @@ pub(super) fn service() -> Service {
             let deployment = settings.timeouts.deploy(name, founders, register)?;
             let deployment = deployment.parameters(&(read, write));
             let served = fallible(deployment.parameter_names(&["read", "write"])).keys(execute);
-            Ok(served.adding_data_if(
+            let served = served.needing(move |_, all| (all, read.max(write)));
+            Ok(served.keeping_tombstones(FOR_EVER).adding_data_if(
                 |request| matches!(request, Request::Put { value, .. } if !value.is_empty()),
             ))
         },

@@ -16,8 +16,9 @@ use tokio::sync::OnceCell;
 use super::groups::{self, Groups};
 use super::key_value;
 use crate::failure::Failure;
+use crate::memory_estimate::bytes_of;
 use crate::pipeline::{Command, Replies, Session};
-use crate::quota::bytes_of;
+use crate::quota::Usage;
 use crate::raft::{self, Settings};
 use crate::service::{KeyCommand, KeyReply, Served, Service};
 
@@ -37,7 +38,7 @@ pub(super) fn service() -> Service {
             },
         )
         .adding_data_if(key_value::adds_data);
-        served.measure = |durable| bytes_of(&raft::latest_values(durable));
+        served.measure = |durable| Usage::of_data(bytes_of(&raft::latest_values(durable)));
         Ok(raft::with_membership(served.status(raft::status)))
     })
 }

@@ -1,4 +1,4 @@
-//! The commands `member add` and `member remove`. [`crate::roster`] explains why they are safe.
+//! The commands `member add` and `member remove`. [`quorate_roster`] explains why they are safe.
 
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
@@ -6,14 +6,15 @@ use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
 use quorate_journal::{JournalError, Problem};
+use quorate_roster::Step;
 use quorate_udp::StartError;
 
 use super::init::{self, MOVE_ADVICE};
 use super::{Cluster, ConfigFile, RETRY_PAUSE, configure, node_id, print, program, seconds};
 use crate::config::{self, Config, Peer, resolve};
 use crate::failure::Failure;
-use crate::members::MemberStep;
 use crate::raft_error::NO_LEADER;
+use crate::roster_file;
 use crate::service::{Service, Startable};
 
 pub(super) const HELP: &str = "\
@@ -76,9 +77,9 @@ impl Member {
         match self {
             Self::Add { host, clients, .. } => change.add(&host, clients.as_ref(), &*service),
             Self::Remove { node, .. } => {
-                change.take(&MemberStep::Remove(node))?;
+                change.take(&Step::Remove(node))?;
                 // If the leader has removed itself, this waits until the next one knows.
-                change.take(&MemberStep::Remove(node))?;
+                change.take(&Step::Remove(node))?;
                 print(&format!(
                     "n{node} is removed. Stop it, and delete its files."
                 ));
@@ -143,7 +144,7 @@ impl Change {
                 self.admit(peer, service)?
             }
         };
-        if self.take(&MemberStep::Promote(id))? {
+        if self.take(&Step::Promote(id))? {
             print(&format!(
                 "n{id} is a voter already. If it has lost its disk, remove it first."
             ));
@@ -205,7 +206,7 @@ impl Change {
     fn admit(&mut self, peer: Peer, service: &dyn Startable) -> Result<u64, Failure> {
         let id = peer.id;
         let draft = self.draft_path(id);
-        match self.take(&MemberStep::Add(peer.clone())) {
+        match self.take(&Step::Add(peer.clone())) {
             Ok(_) => {}
             Err(failure @ (Failure::Failed(_) | Failure::Invalid(_))) => {
                 // The key file stays, so that the next attempt chooses another id.
@@ -225,7 +226,7 @@ impl Change {
             })) => {}
             Err(error) => return Err(Failure::Failed(error.to_string())),
         }
-        self.cluster.roster.store(&config.data)?;
+        roster_file::store(&self.cluster.roster, &config.data)?;
         let path = draft.with_extension("toml");
         config::rename(&draft, &path)?;
         print(&format!(
@@ -238,7 +239,7 @@ impl Change {
 
     /// Offers a step to all nodes, again and again, until one has it taken. Returns true if the
     /// step had been taken before.
-    fn take(&mut self, step: &MemberStep) -> Result<bool, Failure> {
+    fn take(&mut self, step: &Step) -> Result<bool, Failure> {
         let json = serde_json::to_string(step).expect("a step has an encoding");
         let mut obstacle = None;
         let mut is_uncertain = false;

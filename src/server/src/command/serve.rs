@@ -185,9 +185,11 @@ fn start_log(level: LevelFilter) -> WorkerGuard {
     guard
 }
 
-/// Logs the changes of the protocol's status, such as a new role. A brief one may be missed.
+/// Logs the changes of the protocol's status, such as a new role, and each obstacle that is seen
+/// twice in a row. A brief change may be missed.
 fn watch(node: &Node) {
     let mut before = Vec::new();
+    let (mut seen, mut logged) = (None, None);
     loop {
         if let Ok(status) = node.status() {
             let mut fields = status.protocol;
@@ -196,6 +198,20 @@ fn watch(node: &Node) {
                 tracing::info!("{name}: {value}");
             }
             before = fields;
+            // Other numbers do not make it another obstacle.
+            let kind = status
+                .obstacle
+                .as_ref()
+                .map(|text| text.replace(char::is_numeric, ""));
+            if kind == seen && kind != logged {
+                if let Some(obstacle) = status.obstacle {
+                    tracing::warn!("not ready: {obstacle}");
+                } else {
+                    tracing::info!("ready");
+                }
+                logged.clone_from(&kind);
+            }
+            seen = kind;
         }
         thread::sleep(WATCH_INTERVAL);
     }
@@ -221,10 +237,7 @@ fn start_threads(
     spawn("status", Box::new(|port| watch(&port.node)))?;
     spawn("stop", Box::new(stop_on_signal))?;
     if let Some(listener) = scrapers {
-        spawn(
-            "metrics",
-            Box::new(move |port| metrics::listen(&port, &listener)),
-        )?;
+        metrics::start(Arc::clone(port), listener)?;
     }
     port.start(clients)
 }

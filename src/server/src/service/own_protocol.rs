@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use super::{BadSettings, Served, Service};
 use crate::call_parser::parse_table;
+use crate::members::Probes;
 
 impl Service {
     /// Serves a [`Protocol`] in clusters of these sizes. `CALL` takes its requests. The table
@@ -27,7 +28,10 @@ impl<P: Protocol> Served<Member<P>> {
     pub(crate) fn protocol(name: &str, protocol: P) -> Self {
         let served = Self::calls(Deployment::exact_protocol(name, protocol.clone()));
         Self {
-            trusts_peers: !P::SIGNS,
+            probes: Probes {
+                has_liars: P::SIGNS,
+                ..Probes::default()
+            },
             status: Arc::new(move |id, state| {
                 let fields = protocol
                     .status(id, &state.durable, &state.volatile)

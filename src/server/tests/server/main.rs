@@ -7,6 +7,7 @@ mod commands;
 mod connection_commands;
 mod database;
 mod disks;
+mod health;
 mod members;
 mod message_limits;
 mod nemesis;

@@ -17,7 +17,7 @@ fn add_line(address: &str, timeout: u32) -> String {
 }
 
 /// Adds the node `id` as an operator does, who starts it while the command waits.
-fn add(cluster: &mut Cluster, id: u64, address: &str) {
+pub(crate) fn add(cluster: &mut Cluster, id: u64, address: &str) {
     let mut command = cluster.command(&add_line(address, 200));
     let mut adding = Process(command.stdout(Stdio::null()).spawn().unwrap());
     let config = cluster.path(&format!("n{id}.toml"));

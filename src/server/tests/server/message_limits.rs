@@ -48,6 +48,6 @@ fn pbft_paper_replaces_its_primary_for_its_last_request_and_then_says_that_it_is
     cluster.serve(0);
     cluster.expect("status --config c/n1.toml", 1, "n1: the log is full");
     for line in ["CALL Add 1", "CALL Read"] {
-        assert!(matches!(cluster.request(1, line), Err(Failure::Refused(_))));
+        assert!(matches!(cluster.request(1, line), Err(Failure::Failed(_))));
     }
 }

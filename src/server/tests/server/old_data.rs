@@ -54,7 +54,13 @@ fn start(directory: &Path) -> (Cluster, Sample) {
             let files = [format!("n{id}.toml"), format!("n{id}/members.json")];
             let files = files.map(|name| cluster.path(&name));
             for file in files.iter().filter(|file| file.exists()) {
-                let text = fs::read_to_string(file).unwrap();
+                let mut text = fs::read_to_string(file).unwrap();
+                // The checksum would no longer fit. A unit test reads a file that has one.
+                if let Ok(Value::Object(checked)) = serde_json::from_str(&text)
+                    && let Some(roster) = checked.get("roster")
+                {
+                    text = roster.to_string();
+                }
                 fs::write(file, text.replace(&old, &new)).unwrap();
             }
         }

@@ -4,7 +4,8 @@ use std::fs;
 
 use quorate::server::Failure;
 
-use crate::cluster::{Cluster, eventually};
+use crate::cluster::{Cluster, eventually, free_address};
+use crate::members::add;
 
 const LIMIT: u64 = 20_000;
 
@@ -67,7 +68,12 @@ fn send(cluster: &Cluster, id: u64, command: &str, key: u64) -> Result<String, S
 
 /// Writes new keys until one is refused, and returns its number.
 fn fill(cluster: &Cluster, id: u64, write: &str) -> u64 {
-    let refused = (0..100_000).find_map(|key| Some((key, send(cluster, id, write, key).err()?)));
+    let refused = (0..1000).find_map(|key| {
+        // The size is measured in the background. Far beyond the limit, the tombstones of these
+        // keys would fill the store by themselves.
+        std::thread::sleep(std::time::Duration::from_millis(2 * key));
+        Some((key, send(cluster, id, write, key).err()?))
+    });
     let (key, error) = refused.expect("no write is refused");
     assert!(error.contains("`stored_bytes_max`"), "{error}");
     assert!(key > LIMIT / 300 / 4, "only {key} writes fit: {error}");
@@ -107,7 +113,7 @@ fn larger_data_opens_and_status_says_why_it_takes_no_writes() {
     let status = "status --config c/n0.toml";
     cluster.expect(status, 1, "more than its `stored_bytes_max` of 2000");
     let bytes = cluster.status()[0]["stored_bytes"].as_u64().unwrap();
-    assert!((refused * 300..refused * 320).contains(&bytes), "{bytes}");
+    assert!((refused * 460..refused * 480).contains(&bytes), "{bytes}");
 
     cluster.kill(0);
     let path = cluster.path("n0.toml");
@@ -127,7 +133,7 @@ fn overwrites_never_fill_a_store() {
     }
     eventually("the one value is measured", || {
         let bytes = cluster.status()[0]["stored_bytes"].as_u64()?;
-        (300..320).contains(&bytes).then_some(())
+        (460..520).contains(&bytes).then_some(())
     });
     send(&cluster, 0, KEYS[0], 1).unwrap();
 }
@@ -138,6 +144,57 @@ fn reads_that_fill_a_log_are_refused() {
     cluster.edit(0, |config| config.stored_bytes_max = 300);
     cluster.serve(0);
     fill(&cluster, 0, "CALL Get x");
+}
+
+#[test]
+fn a_later_member_refuses_writes_while_a_founder_is_full() {
+    let mut cluster = start("raft", 1);
+    add(&mut cluster, 1, &free_address());
+    cluster.kill(1);
+    cluster.edit(1, |config| config.stored_bytes_max = 1 << 30);
+    cluster.serve(1);
+    let refused = fill(&cluster, 1, KEYS[0]);
+    let error = send(&cluster, 1, KEYS[0], refused).unwrap_err();
+    assert!(error.contains("n0 stores more"), "{error}");
+}
+
+#[test]
+fn a_store_that_is_full_of_tombstones_says_what_they_wait_for() {
+    for (flags, count, words) in [
+        ("quorum_register", 1, "for ever"),
+        ("gossip", 2, "are down"),
+    ] {
+        let mut cluster = start(flags, count);
+        (1..count).for_each(|id| cluster.kill(id));
+        let error = (0..100_000).find_map(|key| {
+            let written = send(&cluster, 0, KEYS[0], key);
+            send(&cluster, 0, KEYS[2], key).unwrap();
+            written.err()
+        });
+        let error = error.expect("no write is refused");
+        assert!(
+            error.contains("tombstones") && error.contains(words),
+            "{error}"
+        );
+    }
+}
+
+#[test]
+fn reads_of_absent_keys_do_not_fill_a_database_with_a_node_down() {
+    let mut cluster = start("database", 3);
+    cluster.kill(2);
+    send(&cluster, 0, KEYS[0], 0).unwrap();
+    let is_refused = |key: &u64| {
+        let reply = cluster.request(0, &format!("GET absent{key}"));
+        matches!(reply, Err(Failure::Refused(text)) if text.contains("promises"))
+    };
+    (0..100_000).find(is_refused).expect("no read is refused");
+    send(&cluster, 0, KEYS[0], 1).unwrap();
+    assert_eq!(send(&cluster, 0, KEYS[1], 0).unwrap().len(), 300);
+    cluster.serve(2);
+    eventually("the promises are collected", || {
+        (cluster.request(0, "GET other") == Ok(None)).then_some(())
+    });
 }
 
 /// A replica that claims to be full may be Byzantine.

@@ -37,7 +37,7 @@ fn await_health(cluster: &Cluster) {
 }
 
 /// Waits until `status` fails with these words.
-fn await_obstacle(cluster: &Cluster, words: &str) {
+pub(crate) fn await_obstacle(cluster: &Cluster, words: &str) {
     eventually(words, || {
         let output = cluster.command(STATUS).output().unwrap();
         let has_words = String::from_utf8_lossy(&output.stderr).contains(words);
@@ -204,7 +204,7 @@ fn vsr_refuses_requests_while_its_log_still_fits_a_recovery_and_a_view_change() 
         for id in 0..3 {
             await_obstacle(cluster, &format!("n{id}: the log is full"));
             let refusal = cluster.request(id, "CALL Get 0");
-            assert!(matches!(refusal, Err(Failure::Refused(text)) if text.contains("is full")));
+            assert!(matches!(refusal, Err(Failure::Failed(text)) if text.contains("is full")));
         }
     };
     assert_full(&cluster);
@@ -215,7 +215,26 @@ fn vsr_refuses_requests_while_its_log_still_fits_a_recovery_and_a_view_change() 
     assert_full(&cluster);
 }
 
-fn leader(cluster: &Cluster) -> u64 {
+#[test]
+fn vsr_drops_the_requests_that_wait_while_it_has_no_majority() {
+    let mut cluster = Cluster::init(3, "--protocol vsr");
+    cluster.edit(0, |config| config.call_timeout_ms = 500);
+    cluster.serve(0);
+    await_obstacle(&cluster, "a majority of the replicas runs");
+    // Together these would fill the log twice.
+    let put = format!("CALL Put k {}", "v".repeat(100_000));
+    thread::scope(|scope| {
+        for _ in 0..20 {
+            scope.spawn(|| (0..5).for_each(|_| drop(cluster.request(0, &put).unwrap_err())));
+        }
+    });
+    (1..3).for_each(|id| cluster.serve(id));
+    await_health(&cluster);
+    eventually("n0 serves", || cluster.request(0, &put).ok());
+    assert_eq!(increment(&cluster.config(1)), Ok(1));
+}
+
+pub(crate) fn leader(cluster: &Cluster) -> u64 {
     eventually("a node leads", || {
         let mut rows = cluster.status().into_iter();
         rows.find(|row| row["role"] == "leader")?["node"].as_u64()

@@ -81,7 +81,8 @@ impl Guarded {
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Duration> {
-        self.timers.earliest()
+        let at_once = self.steps.is_some().then_some(Duration::ZERO);
+        at_once.or(self.timers.earliest())
     }
 
     /// The peer that has stored a token which this node has lost, if there is one.
@@ -148,6 +149,21 @@ impl Guarded {
                 }
                 Output::CancelTimer(timer) => self.timers.cancel(&timer),
             }
+        }
+    }
+
+    /// Sends a message that acknowledges nothing, and so comes with no token. It is lost unless the
+    /// link is open.
+    pub(super) fn send_aside(
+        &mut self,
+        transport: &mut dyn Transport,
+        peer: NodeId,
+        message: &[u8],
+    ) {
+        if self.state.volatile.hears(peer) {
+            let _ = transport.send(peer, message);
+        } else if !self.state.volatile.links.contains_key(&peer) {
+            self.step(Input::Call(Call::Send(peer)));
         }
     }
 

@@ -118,8 +118,9 @@ fn request_ids_never_repeat_and_their_clients_are_few() {
 
 /// Fills the node with requests that it never answers.
 fn fill(harness: &mut Harness) -> Vec<Pending<()>> {
+    let full = harness.node.state().volatile.calls.len() + 4096;
     let unanswered = (0..4096).map(|_| harness.handle.call(Vec::new())).collect();
-    while harness.node.state().volatile.calls.len() < 4096 {
+    while harness.node.state().volatile.calls.len() < full {
         harness.turn();
     }
     unanswered
@@ -136,6 +137,24 @@ fn a_call_waits_for_room_within_its_timeout() {
     assert_eq!(outcome(&mut harness, &[Reply(())]), Ok(()));
     assert_eq!(early.try_wait(), Some(Err(CallError::Busy)));
     assert_eq!(harness.node.state().volatile.calls.len(), 4097);
+}
+
+#[test]
+fn calls_that_have_timed_out_take_room_until_the_machine_replies() {
+    let mut harness = Harness::new();
+    // Each of these counts as 1 KiB.
+    for _ in 0..4 {
+        drop(fill(&mut harness));
+        harness.turn_after(ms(5000));
+    }
+    let before = harness.node.state().volatile.calls.len();
+    let calls: Vec<_> = (0..100).map(|_| harness.handle.call(Vec::new())).collect();
+    (0..10).for_each(|_| drop(harness.turn_after(ms(1000))));
+    assert_eq!(calls[99].try_wait(), Some(Err(CallError::Busy)));
+    assert_eq!(harness.node.state().volatile.calls.len(), before + 1);
+
+    assert_eq!(outcome(&mut harness, &[Reply(())]), Ok(()));
+    drop(fill(&mut harness));
 }
 
 #[test]

@@ -62,6 +62,11 @@ impl Pace {
 }
 
 impl<S: StateMachine, G: Guard> UserApplication<S, G> {
+    /// The reason why a transfer of `store` cannot go on from `place`, if there is one.
+    pub fn transfer_fault(store: &Store<Self>, place: &FragmentPlace) -> Option<String> {
+        Some(frame(store, &place.next).err()?.to_string())
+    }
+
     pub(super) fn is_ready_for_snapshot(&mut self) -> bool {
         let fault = self.snapshot_fault.as_ref();
         if self.pace.0.debt > 0 || fault.is_some_and(|fault| fault.commands_left > 0) {

@@ -5,7 +5,7 @@ use quorate_checker::prelude::*;
 use quorate_checker::variant::Variant;
 use quorate_udp::rollback_guard::{Challenge, Greeting, SignedToken, Token};
 
-use crate::host::Host;
+use super::host::Host;
 
 /// Claims to have stored no token, any that it was ever offered, or the successor of one, which it
 /// cannot sign. It echoes any challenge that it has seen.

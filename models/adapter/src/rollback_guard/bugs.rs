@@ -5,9 +5,9 @@ use quorate_checker::prelude::*;
 use quorate_machine::Input;
 use quorate_udp::rollback_guard::{Call, Guard, Timer};
 
-use crate::host::{Host, Op};
-use crate::properties::{NOT_HEARD, NOT_REFUSED, SETTLES, model};
-use crate::{copying, lied_to, restoring, resuming, with_liar};
+use super::host::{Host, Op};
+use super::properties::{NOT_HEARD, NOT_REFUSED, SETTLES, model};
+use super::{copying, lied_to, restoring, resuming, with_liar};
 
 pub(crate) fn add(suite: &mut Suite) {
     of_greetings(suite);

@@ -6,8 +6,8 @@ use quorate_checker::state::NodeState;
 use quorate_checker::variant::Variant;
 use quorate_papers_models::faults::sometimes_cut_off;
 
-use crate::host::Host;
-use crate::{HostBounds, Model};
+use super::host::Host;
+use super::{HostBounds, Model};
 
 pub(crate) const NOT_HEARD: Property = Property {
     name: "a node that has lost a token is not heard",
