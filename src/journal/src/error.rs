@@ -134,9 +134,9 @@ impl fmt::Display for JournalError {
             Problem::NotAJournal => write!(f, "{path} is not a quorate journal: {OWN_DIRECTORY}"),
             Problem::OlderFormat(version) => write!(
                 f,
-                "the journal {path} has the old format {version}, and this program reads none before \
-                 format {FORMAT_VERSION_MIN}: run the older program that wrote it, or bootstrap a \
-                 new cluster in empty directories"
+                "the journal {path} has the old format {version}, and this program reads none \
+                 before format {FORMAT_VERSION_MIN}: run the older program that wrote it, or \
+                 bootstrap a new cluster in empty directories"
             ),
             Problem::NewerFormat(version) => write!(
                 f,

@@ -1,4 +1,5 @@
-//! The members of a served cluster: their addresses and keys, the changes to them, and their health.
+//! The members of a served cluster: their addresses and keys, the changes to them, and their
+//! health.
 //!
 //! [`Members`] is a pure state machine, which each node of the server runs beside its protocol. It
 //! is public only for the server and for its model, `cargo model check roster`.
@@ -142,8 +143,8 @@ state! {
         pub jobs: VecDeque<Job>,
         /// The last of those, since a transport may deliver a message twice.
         pub taken: VecDeque<Ticket>,
-        /// True if a peer has been answered since the last tick. A member that has asked for its own removal
-        /// must get the answer before its key is revoked.
+        /// True if a peer has been answered since the last tick. A member that has asked for its
+        /// own removal must get the answer before its key is revoked.
         pub has_just_answered: bool,
     }
 

@@ -1,5 +1,5 @@
-//! Starts a node together with [the machine that knows its members](quorate_roster), and gives other
-//! threads access to that machine.
+//! Starts a node together with [the machine that knows its members](quorate_roster), and gives
+//! other threads access to that machine.
 
 mod driver;
 

@@ -1,7 +1,7 @@
 //! An estimate of the memory that a value takes, by a walk with serde.
 //!
-//! The length of an encoding would not do: a short key with a short value takes twenty times as much
-//! in a map.
+//! The length of an encoding would not do: a short key with a short value takes twenty times as
+//! much in a map.
 
 use std::fmt::Error;
 
@@ -25,7 +25,7 @@ type Done = Result<(), Error>;
 
 /// Defines methods that add a number of bytes, and return `()` or the estimate itself.
 macro_rules! adding {
-    ($result:ty, $finish:expr; $($method:ident($($name:tt: $type:ty),*) => $bytes:expr),* $(,)?) => {
+    ($result:ty, $finish:expr; $($method:ident($($name:tt: $type:ty),*) => $bytes:expr,)*) => {
         $(fn $method(self, $($name: $type),*) -> Result<$result, Error> {
             self.0 += $bytes;
             Ok($finish(self))

@@ -65,7 +65,8 @@ mod tests {
     #[test]
     fn a_file_of_commit_59953e41_is_read() {
         let text = r#"{"crc32": 432642118, "roster": {
-            "added": {"3": {"id": 3, "address": "127.148.216.1:21003", "clients": "127.148.216.1:21003",
+            "added": {"3": {"id": 3, "address": "127.148.216.1:21003",
+                "clients": "127.148.216.1:21003",
                 "key": "2127d3a467bd066726b760d1286872dfed404080a36de13602145d6c4b4d3857"}},
             "added_by": {"3": 16}, "retired": [1]}}"#;
         assert_eq!(parse(text).unwrap().retired, [1].into());

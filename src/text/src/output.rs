@@ -46,5 +46,7 @@ pub fn notify(line: impl Display) {
 #[macro_export]
 macro_rules! outln {
     () => { $crate::output::print('\n') };
-    ($($argument:tt)+) => { $crate::output::print(format_args!("{}\n", format_args!($($argument)+))) };
+    ($($argument:tt)+) => {
+        $crate::output::print(format_args!("{}\n", format_args!($($argument)+)))
+    };
 }

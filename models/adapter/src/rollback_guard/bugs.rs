@@ -97,7 +97,7 @@ fn of_offers(suite: &mut Suite) {
     table
         .bug(
             "offers-unacknowledged-writes",
-            "a peer gets a token although it was sent nothing, and then refuses the right directory",
+            "a peer that was sent nothing gets a token, and then refuses the right directory",
         )
         .changes("Guard::on_send")
         .on_call(|node, op| {

@@ -35,7 +35,8 @@ state! {
     #[derive(Default)]
     pub(crate) struct Directory {
         pub(crate) tokens: Tokens,
-        /// The protocol's data. Each write has a number of its own, which is the nonce of its token.
+        /// The protocol's data. Each write has a number of its own, which is the nonce of its
+        /// token.
         pub(crate) writes: BTreeSet<u64>,
     }
 

@@ -28,7 +28,8 @@ use crate::service::Service;
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 /// The time in which the client port writes the node's last replies, before the process ends.
 const LAST_REPLIES: Duration = Duration::from_millis(50);
-/// Signals within this time of the first count as one. A terminal and a script may each send theirs.
+/// Signals within this time of the first count as one. A terminal and a script may each send
+/// theirs.
 const SAME_SIGNAL: Duration = Duration::from_secs(5);
 /// The connections that wait to be accepted. A client whose handshake is dropped loses a second.
 const BACKLOG: i32 = 4096;
@@ -163,8 +164,8 @@ fn catch_signals() -> io::Result<Receiver<()>> {
     Ok(stops)
 }
 
-/// True if the parent has set a signal to be ignored, as `nohup` does. To ask `sigaction` would need
-/// unsafe code.
+/// True if the parent has set a signal to be ignored, as `nohup` does. To ask `sigaction` would
+/// need unsafe code.
 fn is_ignored(signal: i32) -> bool {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));

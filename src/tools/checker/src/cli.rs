@@ -106,7 +106,8 @@ pub struct Extras<'a> {
 
 /// Runs the command that [`parser`] has parsed into `matches`. The default command is `check`.
 pub fn execute(registry: &[Suite], matches: &ArgMatches, extras: Extras<'_>) -> ExitCode {
-    // Rust ignores SIGPIPE, so `cargo model check | head` would search on after its reader has gone.
+    // Rust ignores SIGPIPE, so `cargo model check | head` would search on after its reader has
+    // gone.
     let _ = flag::register_conditional_default(SIGPIPE, Arc::new(AtomicBool::new(true)));
     let check_all = || Command::Check(CheckArguments::parse_from([program()]));
     let done = guarded(|| {

@@ -34,8 +34,8 @@ type VsrBounds = BoundsOf<Vsr, Limits>;
 
 /// Viewstamped Replication, with its models and seeded bugs.
 pub fn protocol() -> Suite {
-    let summary = "Viewstamped Replication: a replicated log that needs no disk, with two errors of \
-                   the paper corrected";
+    let summary = "Viewstamped Replication: a replicated log that needs no disk, with two errors \
+                   of the paper corrected";
     let mut suite = Suite::named("vsr", summary)
         .source("src/protocols/src/consensus/vsr.rs")
         .keywords(&[

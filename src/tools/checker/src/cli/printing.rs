@@ -90,8 +90,8 @@ pub(super) fn states_cell(states: usize, is_subsumed: bool) -> String {
 }
 
 /// Explains the mark of [`states_cell`].
-pub(super) const SUBSUMPTION_NOTE: &str = "* not counting the states that quorate skips, because another differs from them only by \
-     having more messages in flight";
+pub(super) const SUBSUMPTION_NOTE: &str = "* not counting the states that quorate skips, \
+    because another differs from them only by having more messages in flight";
 
 pub(super) fn no_verdict(protocol: &Suite, check: &Check, error: &CheckError) -> String {
     format!("{}/{} has no verdict: {error}", protocol.name, check.name())

@@ -1,7 +1,8 @@
 //! The tables that `check` and `simulate` print: one row for each model or seeded bug.
 //!
 //! A row is printed as soon as its check ends, so the layout depends only on what the checks
-//! declare. With `--details`, or if there is only one row, `verdict.rs` prints each verdict instead.
+//! declare. With `--details`, or if there is only one row, `verdict.rs` prints each verdict
+//! instead.
 
 pub(super) mod bound_columns;
 

@@ -86,7 +86,8 @@ fn count(reports: &[Report], is_counted: impl Fn(&Report) -> bool) -> usize {
     reports.iter().filter(|report| is_counted(report)).count()
 }
 
-/// Says which search has explored the models, and in how many of them quorate has chosen the states.
+/// Says which search has explored the models, and in how many of them quorate has chosen the
+/// states.
 fn print_searches(reports: &[Report]) {
     let all = reports.len();
     let mut sentences = Vec::new();

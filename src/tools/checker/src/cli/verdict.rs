@@ -47,7 +47,8 @@ pub(super) fn result(report: &Report) -> String {
     }
 }
 
-/// Prints the verdict of one check, with the limits that a reader needs in order not to overrate it.
+/// Prints the verdict of one check, with the limits that a reader needs in order not to overrate
+/// it.
 pub(super) fn print_verdict(check: &Check, report: &Report, shown: Shown) {
     let mut name = report.model.clone();
     if report.protocol != name {
