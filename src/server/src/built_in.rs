@@ -46,7 +46,7 @@ mod vsr;
 
 /// How long a protocol keeps its tombstones.
 const FOR_EVER: &str = "for ever";
-const UNTIL_ALL_HAVE_THEM: &str = "until every replica has them, so start the nodes that are down";
+const UNTIL_ALL_HAVE_THEM: &str = "until all their replicas are up, and up to half a minute longer";
 
 /// All built-in protocols.
 pub fn services() -> Vec<Service> {

@@ -19,6 +19,8 @@ use crate::resp;
 /// The limit on a reply, in bytes.
 const REPLY_BYTES_MAX: usize = 512 << 20;
 
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
+
 /// A connection to one node.
 #[derive(Debug)]
 pub struct Client {
@@ -58,7 +60,15 @@ impl Client {
             client.roster = other.roster;
             Ok(client)
         };
-        connect().map_err(|failure: Failure| {
+        // A node whose connections are all taken has a few more for this, which others take
+        // briefly.
+        let deadline = Instant::now() + timeout;
+        let mut outcome: Result<Self, Failure> = connect();
+        while matches!(&outcome, Err(Failure::Refused(_))) && Instant::now() < deadline {
+            std::thread::sleep(RETRY_PAUSE);
+            outcome = connect();
+        }
+        outcome.map_err(|failure| {
             let Peer { id, clients, .. } = peer;
             Failure::Refused(format!(
                 "cannot reach n{id} at {clients}: {}",

@@ -32,7 +32,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 enum Command {
     /// Creates a cluster: a config file, a key and an empty journal for each node
     Init(init::Init),
-    /// Runs one node, until SIGTERM or SIGINT
+    /// Runs one node, until SIGTERM, SIGINT or SIGHUP
     Serve(serve::Serve),
     /// Makes a client request, and prints the reply as JSON
     #[command(after_help = call::HELP)]

@@ -203,8 +203,8 @@ impl Members {
         volatile.lag.is_stalled.then(|| {
             format!(
                 "it has applied {} entries of its peers' {}, and has made no progress for {} \
-                 seconds. See the logs of the others. If its directory is an older copy, treat it \
-                 as a lost disk",
+                 seconds. See the logs of the others. If its directory is an older copy, it has \
+                 forgotten what it acknowledged: restart the leader, or treat it as a lost disk",
                 volatile.view.progress.applied,
                 self.shared.machine.applied_by_peers(volatile),
                 STALL.as_secs()

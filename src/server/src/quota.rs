@@ -122,8 +122,8 @@ impl Quota {
             .tombstones
             .map_or(format!("delete data, or {raise}"), |how_long| {
                 format!(
-                    "the tombstones of deleted keys count too, and stay {how_long}. Delete long \
-                 values, or {raise}"
+                    "the tombstones of deleted keys count too, and stay {how_long}. Delete what \
+                 data is left, or {raise}"
                 )
             });
         format!("{excess}, so writes are refused: {advice}")
@@ -145,7 +145,7 @@ impl Quota {
             let before = quota.usage();
             let room = quota.bytes_max.saturating_sub(before.of_data);
             let room_of_reads = (quota.bytes_max / SHARE_OF_READS).saturating_sub(before.of_reads);
-            let has_reads = before.of_reads > 0;
+            let has_reads = before.of_reads > 0 && room_of_reads > 0;
             if schedule.is_due(if has_reads {
                 room.min(room_of_reads)
             } else {

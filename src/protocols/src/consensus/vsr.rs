@@ -268,6 +268,10 @@ state! {
         pub unanswered_heartbeats: u8,
         /// The room after the executed requests, if messages have a limit.
         pub space: Option<Space>,
+        /// True once a later view lacks a request that this replica has on its disk as committed.
+        /// The protocol rules that out, so some disk was rolled back. The replica then falls
+        /// silent.
+        pub is_contradicted: bool,
     }
 }
 
@@ -381,6 +385,10 @@ impl Protocol for Vsr {
     fn obstacle(&self, _: &Durable, volatile: &Volatile) -> Option<String> {
         let view = volatile.view;
         Some(match (&volatile.status, volatile.space) {
+            _ if volatile.is_contradicted => "it has committed requests that a later view lacks, \
+                so some replica has run from an older copy of its directory. Keep this directory, \
+                which may have their only copy, and see \"Rollbacks\" in the manual"
+                .into(),
             (Status::Recovering { responses }, _) => format!(
                 "it lost its log when it last ended, and is recovering. That needs the answers of \
                  a majority of all replicas, the primary included, and it has {}. Start those that \
@@ -453,6 +461,7 @@ impl Volatile {
 
 fn receive(node: &mut Replica, from: NodeId, message: Message) {
     match message {
+        _ if node.volatile.is_contradicted => {}
         Message::Reply { number, reply } => on_reply(node, number, reply),
         Message::RecoveryResponse {
             view,
@@ -554,7 +563,8 @@ fn send_request(node: &mut Replica) {
 /// after their callers have gone. No replica has seen them, so they can be refused.
 fn refuse_waiting_calls(node: &mut Replica) {
     let volatile = &mut node.volatile;
-    if (volatile.is_recovering() || !volatile.suspecting.is_empty()) && volatile.calls.len() > 1 {
+    let is_alone = !volatile.suspecting.is_empty() || volatile.is_contradicted;
+    if (is_alone || volatile.is_recovering()) && volatile.calls.len() > 1 {
         for (id, _) in volatile.calls.split_off(1) {
             node.refuse(id);
         }
@@ -782,6 +792,12 @@ fn on_do_view_change(node: &mut Replica, from: NodeId, view: u64, last_normal: u
 /// Resumes normal operation in `view` with the given log. This ends a view change, a state transfer
 /// or a recovery.
 fn enter_view(node: &mut Replica, view: u64, log: Log) {
+    let own = &node.volatile.log;
+    let [committed, theirs] = [own, &log].map(|log| log.requests.iter().take(own.commit));
+    if node.durable.promises.is_some() && !committed.eq(theirs) {
+        node.volatile.is_contradicted = true;
+        return;
+    }
     let volatile = &mut node.volatile;
     volatile.status = Status::Normal;
     volatile.view = view;
@@ -879,6 +895,8 @@ fn on_get_state(node: &mut Replica, from: NodeId, view: u64, after: usize) {
     if node.volatile.is_normal_in(view) {
         let log = &node.volatile.log;
         let commit = log.commit;
+        // The whole log shows the other replica that it is contradicted.
+        let after = if after > log.requests.len() { 0 } else { after };
         let requests = log.requests.suffix(after).cloned().collect();
         node.send(
             from,

@@ -30,7 +30,7 @@ pub(crate) trait Running: Send + Sync {
     /// See [`Served::batched`].
     fn execute<'a>(&'a self, session: &'a mut Session, commands: &'a [Command]) -> Task<'a>;
     fn status(&self) -> Result<(Fields, Statistics), CallError>;
-    /// The reason why the node cannot serve all requests, if there is one.
+    /// The reason why the node is not ready, if there is one.
     fn obstacle(&self) -> Result<Option<String>, CallError>;
     fn members(&self) -> &Members;
     fn join(&self) -> Result<(), Stop>;
@@ -153,14 +153,16 @@ impl<M: Machine> Running for Started<M> {
             .inspect(move |state, statistics| (fields(id, state), statistics))
             .wait()?;
         fields.push(("stored_bytes", self.quota.usage().of_data.into()));
+        let [_, of_reads] = self.quota.refusals(&self.members);
+        fields.extend(of_reads.map(|_| ("refusing", "reads of absent keys".into())));
         Ok((fields, statistics))
     }
 
     fn obstacle(&self) -> Result<Option<String>, CallError> {
-        let [of_data, of_reads] = self.quota.refusals(&self.members);
+        let [of_data, _] = self.quota.refusals(&self.members);
         let own = self.handle.obstacle().wait()?;
         let of_peers = self.missing_quorum()?.or(self.members.stall());
-        Ok(own.or(of_peers).or(of_data).or(of_reads))
+        Ok(own.or(of_peers).or(of_data))
     }
 
     fn members(&self) -> &Members {

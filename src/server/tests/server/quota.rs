@@ -162,7 +162,7 @@ fn a_later_member_refuses_writes_while_a_founder_is_full() {
 fn a_store_that_is_full_of_tombstones_says_what_they_wait_for() {
     for (flags, count, words) in [
         ("quorum_register", 1, "for ever"),
-        ("gossip", 2, "are down"),
+        ("gossip", 2, "replicas are up"),
     ] {
         let mut cluster = start(flags, count);
         (1..count).for_each(|id| cluster.kill(id));

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use crate::cluster::{Cluster, eventually, free_address};
 use crate::peers::copy;
-use crate::stops::stop;
+use crate::stops::{await_obstacle, stop};
 
 fn tar(cluster: &Cluster, words: &str) {
     let mut tar = Command::new("tar");
@@ -62,6 +62,35 @@ fn a_copy_that_was_taken_while_the_node_ran_is_refused() {
     copy(&cluster, "latest", "n1");
     cluster.serve(1);
     cluster.call("Get a", 0, r#""new""#);
+}
+
+#[test]
+fn vsr_keeps_the_writes_that_an_old_copy_and_an_absent_peer_have_outvoted() {
+    let mut cluster = Cluster::start(3, "--protocol vsr");
+    cluster.call("Put a old", 0, "Done");
+    (1..3).for_each(|id| stop(&mut cluster, id));
+    copy(&cluster, "n1", "snapshot");
+    cluster.serve(1);
+    eventually("a write succeeds", || {
+        cluster.request(0, "CALL Put a new").ok()
+    });
+    (0..2).for_each(|id| stop(&mut cluster, id));
+
+    copy(&cluster, "n1", "latest");
+    copy(&cluster, "snapshot", "n1");
+    (1..3).for_each(|id| cluster.serve(id));
+    eventually("those two serve", || cluster.request(2, "CALL Get a").ok());
+    cluster.serve(0);
+    await_obstacle(
+        &cluster,
+        "n0: it has committed requests that a later view lacks",
+    );
+
+    (0..3).for_each(|id| cluster.kill(id));
+    copy(&cluster, "latest", "n1");
+    (0..2).for_each(|id| cluster.serve(id));
+    let value = eventually("n0 serves", || cluster.request(0, "CALL Get a").ok());
+    assert!(value.unwrap().contains("new"));
 }
 
 #[test]

@@ -11,7 +11,7 @@ use quorate_workspace_tests::repository::{all_sources, files, root, sources};
 fn guarantees_in_book(protocol: &Suite) -> String {
     let path = format!("src/book/protocols/{}.md", protocol.name);
     let mut page = fs::read_to_string(root().join(&path)).expect(&path);
-    let command = format!(" list {}`", protocol.name);
+    let command = format!(" list {} --details`", protocol.name);
     assert!(page.contains(&command), "{path} does not name `list`");
     if page.contains("[The properties](") {
         let checks = protocol.models.iter();

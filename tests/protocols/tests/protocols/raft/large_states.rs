@@ -158,6 +158,17 @@ fn a_journal_cannot_write_a_state_whose_last_entry_would_change() {
 }
 
 #[test]
+fn a_transfer_that_reaches_such_an_entry_says_why_it_ends() {
+    for (count, is_stuck) in [(99, false), (100, true)] {
+        let store = store_of::<Lossy>(0..count);
+        let pieces = UserApplication::pieces(&store, FragmentPlace::default());
+        let (_, last) = pieces.map_while(|piece| piece).last().unwrap();
+        let fault = UserApplication::transfer_fault(&store, &last);
+        assert_eq!(fault.is_some(), is_stuck, "{fault:?}");
+    }
+}
+
+#[test]
 fn the_pieces_of_two_different_encodings_are_not_mixed() {
     let stores = [0, 1].map(|first| store_of::<Table>(first..first + 20));
     let [one, other] = stores.each_ref().map(|store| {
