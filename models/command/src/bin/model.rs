@@ -13,7 +13,8 @@ use quorate_prover::cli::Prove;
 
 /// The gallery shows protocols, so it leaves out the adapter's models, which come last.
 fn gallery(registry: &[Suite], out: &Path) -> Result<(), ExportError> {
-    quorate_models::gallery(&registry[..registry.len() - 1], out)
+    let protocols = registry.len() - quorate_adapter_models::NAMES.len();
+    quorate_models::gallery(&registry[..protocols], out)
 }
 
 fn main() -> ExitCode {

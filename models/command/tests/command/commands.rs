@@ -143,9 +143,10 @@ fn list_prints_properties_bounds_and_seeded_bugs() {
 }
 
 #[test]
-fn list_of_the_largest_protocol_fits_two_screens_and_names_every_seeded_bug() {
+fn list_of_the_largest_protocol_fits_two_screens_and_details_name_every_seeded_bug() {
     let listed = printed("list raft", 0);
     assert!(listed.lines().count() <= 48, "{listed}");
+    let listed = printed("list raft --details", 0);
     let raft = quorate_models::consensus::raft::protocol();
     assert!(raft.bugs.iter().all(|bug| listed.contains(&bug.name())));
     assert!(words_of("list raft/late-vote").contains("Violates"));

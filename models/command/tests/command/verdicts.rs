@@ -72,6 +72,7 @@ fn a_verdict_says_which_search_has_given_it_and_why() {
         let words = words_of(&format!("check raft pre-vote{options}"));
         assert!(words.contains("872 states"), "{words}");
         assert_eq!(words.contains("Search stateright"), reason.is_none());
+        let (words, _) = words.split_once(" Note the bounds leave few").unwrap();
         let said = words.split_once("quorate's own search was used ");
         assert_eq!(said.map(|(_, reason)| reason), reason, "{words}");
     }

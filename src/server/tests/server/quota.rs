@@ -141,7 +141,7 @@ fn overwrites_never_fill_a_store() {
 #[test]
 fn reads_that_fill_a_log_are_refused() {
     let mut cluster = Cluster::init(1, "--protocol raft_paper");
-    cluster.edit(0, |config| config.stored_bytes_max = 300);
+    cluster.edit(0, |config| config.stored_bytes_max = 600);
     cluster.serve(0);
     fill(&cluster, 0, "CALL Get x");
 }

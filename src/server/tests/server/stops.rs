@@ -124,7 +124,14 @@ fn vsr_says_that_it_lacks_a_majority_and_serves_once_it_has_one() {
 
 #[test]
 fn a_hangup_is_a_clean_stop_and_a_second_signal_changes_nothing() {
-    let mut cluster = Cluster::start(3, "--protocol vsr");
+    let mut cluster = Cluster::init(3, "--protocol vsr");
+    for id in 0..3 {
+        // The tests themselves may run under `nohup`.
+        let mut serve = Command::new("env");
+        serve.args(["--default-signal=HUP", QUORATE, "serve", "--config"]);
+        serve.arg(cluster.path(&format!("n{id}.toml")));
+        cluster.spawn(id, serve);
+    }
     assert_eq!(increment(&cluster.config(1)), Ok(1));
     for (id, signals) in (0..).zip([&["HUP"][..], &["INT", "TERM"], &["HUP", "INT", "TERM"]]) {
         // A paused process gets them all at once.

@@ -13,6 +13,8 @@
 //! - `cache` and `batch` keep their data on one member.
 //! - `raft_paper` is too slow by design. The member that returns forces an election, and the
 //!   new leader steps back through the log by one entry in each round trip, as in Figure 2.
+//! - `vsr` with its log on disk waits for several flushes in each request, and cannot carry this
+//!   load. It is tested in memory, where it catches up in the same way.
 //! - `pbft_paper` has no state transfer.
 //! - `cap_available` and `epidemics_paper` converge, but send their whole state to do so, and
 //!   cannot carry this load.
@@ -25,7 +27,7 @@ use quorate_machine::{CallId, Machine, NodeId, NodeSet, State};
 use quorate_models::consensus::pbft::Symbolic;
 use quorate_protocols::consensus::pbft::{self, Pbft, Sizes, Watermarks};
 use quorate_protocols::consensus::raft::{Role, server};
-use quorate_protocols::consensus::vsr::Vsr;
+use quorate_protocols::consensus::vsr::{Storage, Vsr};
 use quorate_protocols::storage::causal::Causal;
 use quorate_protocols::storage::database::{CallContext, Level};
 use quorate_protocols::storage::gossip::{Gossip, Overwrites};
@@ -178,9 +180,13 @@ fn pbft() {
 
 #[test]
 fn vsr() {
+    let in_memory = Vsr {
+        storage: Storage::Memory,
+        ..Vsr::default()
+    };
     let store = Store::new(
         3,
-        |me, all| Member::new(Vsr::default(), me, all),
+        |me, all| Member::new(in_memory, me, all),
         |id| Numbered(id, put(id)),
         |state| state.volatile.store.len() as u64,
     );
