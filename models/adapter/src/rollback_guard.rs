@@ -60,7 +60,10 @@ fn with_liar(model: Model) -> Model {
 
 fn without_repeats(model: Model) -> Model {
     let words = "no node repeats a greeting";
-    model.timers_fire_if(words, |_, timer| *timer == Timer::Patience)
+    model
+        .timers_fire_if(words, |_, timer| *timer == Timer::Patience)
+        .never(kind!(fire Timer::Pause))
+        .never(kind!(fire Timer::Retry))
 }
 
 fn models(suite: &mut Suite) {
