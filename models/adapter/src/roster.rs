@@ -23,7 +23,8 @@ pub(crate) fn suite() -> Suite {
     let summary = "no protocol, but the server's list of its members, their keys and their health";
     let mut suite = Suite::named("roster", summary).source("src/roster/src/lib.rs");
     models(&mut suite);
-    bugs(&mut suite);
+    bugs_of_keys(&mut suite);
+    bugs_of_members(&mut suite);
     suite
 }
 
@@ -119,7 +120,7 @@ fn models(suite: &mut Suite) {
         .long();
 }
 
-fn bugs(suite: &mut Suite) {
+fn bugs_of_keys(suite: &mut Suite) {
     let mut table = suite.table(model);
     table
         .bug(
@@ -162,6 +163,10 @@ fn bugs(suite: &mut Suite) {
         .before_boot(|disk| disk.roster.added.clear())
         .breaks(ONE_KEY, two_operators().crashes(1))
         .with(without_ticks);
+}
+
+fn bugs_of_members(suite: &mut Suite) {
+    let mut table = suite.table(model);
     table
         .bug(
             "retires-before-commit",

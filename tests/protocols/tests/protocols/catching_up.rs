@@ -186,7 +186,7 @@ fn vsr() {
     };
     let store = Store::new(
         3,
-        |me, all| Member::new(in_memory, me, all),
+        |me, all| Member::new(in_memory.clone(), me, all),
         |id| Numbered(id, put(id)),
         |state| state.volatile.store.len() as u64,
     );
