@@ -185,13 +185,13 @@ fn with_flushes_of_200_ms_a_killed_leader_is_replaced_within_ten_seconds() {
 }
 
 /// A node sends no heartbeat while it flushes. So with the default election timeout of 150 ms, such
-/// a disk costs an election every few seconds.
+/// a disk costs an election every few seconds. Two flushes may follow each other.
 #[test]
 fn with_flushes_of_200_ms_a_leader_stays_if_the_election_timeout_is_longer() {
     let patient = |me, members| {
         let mut server = Server::new(me, members);
-        server.raft.timeouts.election_ms = 300;
-        server.raft.timeouts.quorum_check_ms = 600;
+        server.raft.timeouts.election_ms = 500;
+        server.raft.timeouts.quorum_check_ms = 1000;
         server
     };
     for seed in 0..10 {
