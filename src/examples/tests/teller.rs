@@ -35,7 +35,7 @@ impl Cluster {
             // No deposit may time out on a slow machine.
             let file = cluster.folder.path().join(format!("try/n{id}.toml"));
             let config = fs::read_to_string(&file).unwrap();
-            let patient = config.replace("call_timeout_ms = 3000", "call_timeout_ms = 60000");
+            let patient = format!("call_timeout_ms = 60000\n{config}");
             assert_ne!(patient, config);
             fs::write(file, patient).unwrap();
         }

@@ -36,7 +36,6 @@ use timeouts::Tunable;
 
 mod database;
 mod gossip;
-mod groups;
 mod key_value;
 mod pbft;
 mod quorum_register;

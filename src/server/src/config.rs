@@ -17,12 +17,17 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) const CONNECTIONS_MAX: u32 = 1024;
 pub(crate) const CLIENT_TIMEOUT_MS: u32 = 10_000;
-/// Redis's clients send a command again after 5 s, which would execute it twice.
-pub(crate) const CALL_TIMEOUT_MS: u32 = 3000;
+/// Some of Redis's clients send a command again after 3 s, which would execute it twice.
+pub(crate) const CALL_TIMEOUT_MS: u32 = 2000;
 /// The default of [`Config::stored_bytes_max`]: 2 GiB, as in etcd.
 pub(crate) const STORED_BYTES_MAX: u64 = 2 << 30;
+const HEADER: &str = "\
+# To change a limit, set it here, above the first table: connections_max, client_timeout_ms,
+# call_timeout_ms or stored_bytes_max.
+";
 
-/// The content of a config file.
+/// The content of a config file. A limit that has its default is not written, so that a later
+/// release can change that.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
@@ -49,18 +54,22 @@ pub struct Config {
     pub metrics: Option<String>,
     /// The limit on open client connections.
     #[serde(default = "default::<CONNECTIONS_MAX>")]
+    #[serde(skip_serializing_if = "is::<CONNECTIONS_MAX>")]
     pub connections_max: u32,
     /// The time within which a client must authenticate, finish a request that it has begun, or
     /// take a reply. An idle connection has no limit.
     #[serde(default = "default::<CLIENT_TIMEOUT_MS>")]
+    #[serde(skip_serializing_if = "is::<CLIENT_TIMEOUT_MS>")]
     pub client_timeout_ms: u32,
     /// The time after which an unanswered client request ends with an unknown outcome. Keep it a
     /// second below the time after which your clients send a command again.
     #[serde(default = "default::<CALL_TIMEOUT_MS>")]
+    #[serde(skip_serializing_if = "is::<CALL_TIMEOUT_MS>")]
     pub call_timeout_ms: u32,
     /// The size of this node's data above which the cluster refuses writes. Reads and deletes go
     /// on. The node needs up to four times as much memory.
     #[serde(default = "stored_bytes_max")]
+    #[serde(skip_serializing_if = "is_stored_bytes_max")]
     pub stored_bytes_max: u64,
     /// The protocol's own settings.
     #[serde(default)]
@@ -71,6 +80,22 @@ pub struct Config {
 
 fn default<const VALUE: u32>() -> u32 {
     VALUE
+}
+
+#[expect(
+    clippy::trivially_copy_pass_by_ref,
+    reason = "serde passes a reference"
+)]
+fn is<const VALUE: u32>(value: &u32) -> bool {
+    *value == VALUE
+}
+
+#[expect(
+    clippy::trivially_copy_pass_by_ref,
+    reason = "serde passes a reference"
+)]
+fn is_stored_bytes_max(value: &u64) -> bool {
+    *value == STORED_BYTES_MAX
 }
 
 fn stored_bytes_max() -> u64 {
@@ -157,7 +182,7 @@ impl Config {
     pub fn write(&self, path: &Path) -> Result<(), ConfigError> {
         let text = toml::to_string(self)
             .map_err(|why| ConfigError::Content(path.into(), why.to_string()))?;
-        replace(path, &text)
+        replace(path, &format!("{HEADER}\n{text}"))
     }
 
     /// The entry of a node in [`Config::peers`].

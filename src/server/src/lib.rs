@@ -37,6 +37,7 @@ mod raft_error;
 mod raft_node;
 pub mod resp;
 mod roster_file;
+mod sequenced;
 pub mod service;
 pub mod state_machine;
 
@@ -44,5 +45,5 @@ pub use call_parser::Words;
 pub use failure::Failure;
 pub use quorate_roster::MemberError;
 pub use raft_error::RaftError;
-pub use raft_node::{Commands, OpenError, RaftNode, Role, Status};
+pub use raft_node::{Commands, Followers, OpenError, Position, RaftNode, Replies, Role, Status};
 pub use service::{Served, Service};

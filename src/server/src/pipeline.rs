@@ -1,16 +1,13 @@
-//! The commands of a connection as a protocol gets them, and the state that keeps them in order.
-
-use std::sync::Arc;
+//! The commands of a connection as a protocol gets them.
 
 use bytes::Bytes;
-use quorate_machine::protocol::Calls;
-use quorate_udp::{CallError, Handle};
 use serde::de::DeserializeOwned;
 
 use crate::call_parser::Words;
 use crate::failure::Failure;
 
-/// The limit on the commands of a batch. The replies to this many increments fit one record.
+/// The limit on the commands of a connection that may each have a reply in memory at once. Only
+/// Raft takes more, for a log entry, whose replies are bounded together.
 pub(crate) const BATCH_COMMANDS_MAX: usize = 128;
 /// The [version](quorate_udp::Deployment::version) of the protocols whose messages carry batches. A
 /// node of version 1 would drop those messages, and fall behind for ever.
@@ -81,89 +78,20 @@ pub(crate) fn parse<T: DeserializeOwned>(words: &[String]) -> Result<T, Failure>
     Words::new(&words).parse()
 }
 
-/// The client that a protocol with request ids sees in a connection.
-#[derive(Debug)]
-pub(crate) struct Session {
-    client: quorate_udp::Session,
-    is_in_doubt: bool,
-    batch_max: usize,
-    /// The session of several connections in which this one has sent its last writes, unless their
-    /// outcome is known.
-    pub(crate) group: Option<SharedSession>,
+/// Parses the first command, and the later ones up to an invalid one. That gets its error when its
+/// turn has come.
+pub(crate) fn parse_batch<T>(
+    commands: &[Command],
+    parse: impl Fn(&Command) -> Result<T, Failure>,
+) -> Result<Vec<T>, Failure> {
+    let later = commands[1..]
+        .iter()
+        .map_while(|command| parse(command).ok());
+    Ok([parse(&commands[0])?].into_iter().chain(later).collect())
 }
 
-/// A session that is locked while its request is under way.
-pub(crate) type SharedSession = Arc<tokio::sync::Mutex<Session>>;
-
-impl Default for Session {
-    fn default() -> Self {
-        Self {
-            client: quorate_udp::Session::default(),
-            is_in_doubt: false,
-            batch_max: BATCH_COMMANDS_MAX,
-            group: None,
-        }
-    }
-}
-
-impl Session {
-    /// Makes the session's next request.
-    pub(crate) async fn call<M: Calls<Request: Send, Reply: Send>>(
-        &mut self,
-        node: &Handle<M>,
-        request: M::Request,
-    ) -> Result<M::Reply, CallError> {
-        let was_in_doubt = self.is_in_doubt;
-        // This stays true if the caller gives up waiting.
-        self.is_in_doubt = true;
-        let outcome = node.call_in(&mut self.client, request).await;
-        self.is_in_doubt = match outcome {
-            Ok(_) => false,
-            Err(CallError::Unknown) => true,
-            Err(CallError::Refused | CallError::Busy | CallError::Stopped) => was_in_doubt,
-        };
-        outcome
-    }
-
-    /// Makes sure that no earlier request of this session takes effect from now on. Any later one
-    /// does that, so `call_nothing` makes one that changes no state.
-    pub(crate) async fn settle<T, E>(
-        &mut self,
-        call_nothing: impl AsyncFnOnce(&mut Self) -> Result<T, E>,
-    ) -> Result<(), Failure> {
-        if self.is_in_doubt() {
-            call_nothing(self).await.map_err(|_| CallError::Refused)?;
-        }
-        Ok(())
-    }
-
-    /// True if an earlier request may still take effect.
-    pub(crate) fn is_in_doubt(&self) -> bool {
-        self.is_in_doubt || self.group.is_some()
-    }
-
-    /// Parses the first command, and those later ones that can share a batch with it. A later one
-    /// that is invalid gets its error when its turn has come.
-    pub(crate) fn parse_batch<T>(
-        &self,
-        commands: &[Command],
-        parse: impl Fn(&Command) -> Result<T, Failure>,
-    ) -> Result<(T, Vec<T>), Failure> {
-        let first = parse(&commands[0])?;
-        let later = commands.iter().take(self.batch_max).skip(1);
-        Ok((
-            first,
-            later.map_while(|command| parse(command).ok()).collect(),
-        ))
-    }
-
-    /// Fits the next batch to the last. A batch with long replies is executed only in part, and the
-    /// rest of it has been written to the log in vain.
-    pub(crate) fn note_batch(&mut self, sent: usize, executed: usize) {
-        self.batch_max = if executed < sent {
-            executed.max(1)
-        } else {
-            self.batch_max.max(2 * executed).min(BATCH_COMMANDS_MAX)
-        };
-    }
+/// The outcomes of a job of `commands` that has failed. An unknown outcome may be that of any.
+pub(crate) fn failed(commands: &[Command], failure: Failure) -> Replies {
+    let is_unknown = matches!(failure, Failure::Unknown(_));
+    vec![Err(failure); if is_unknown { commands.len() } else { 1 }]
 }

@@ -15,7 +15,7 @@ mod output;
 mod reserve;
 mod socket;
 
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::io::{self, ErrorKind};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -29,7 +29,6 @@ use tokio::task::{self, LocalSet};
 use tokio::{runtime, time};
 
 use crate::node::Node;
-use crate::pipeline::Session;
 use admission::Admission;
 
 /// The descriptors that clients cannot take. A journal that cannot open a file stops the node.
@@ -73,8 +72,8 @@ struct Shared {
     long_buffers: Arc<Semaphore>,
     /// The memory that unsent replies take.
     unsent_bytes: Cell<usize>,
-    /// The sessions of closed connections. A protocol keeps a record of each, so they are reused.
-    idle_sessions: RefCell<Vec<Session>>,
+    /// The input that connections hold beyond the part that each may always have.
+    backlog_bytes: Cell<usize>,
 }
 
 impl Port {
@@ -118,7 +117,7 @@ impl Shared {
             eviction: Notify::new(),
             long_buffers: Arc::new(Semaphore::new(socket::LONG_BUFFERS_MAX)),
             unsent_bytes: Cell::new(0),
-            idle_sessions: RefCell::default(),
+            backlog_bytes: Cell::new(0),
             port,
         })
     }

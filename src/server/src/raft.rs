@@ -1,19 +1,18 @@
-//! Serves Raft: its settings, its status, its membership changes, and its sessions.
+//! Serves Raft: its settings, its status and its membership changes.
 
 use std::collections::BTreeMap;
 
 use quorate_machine::{CallId, NodeId, NodeSet, State};
-use quorate_protocols::consensus::raft::server::{Call, Event, Request, Server};
+use quorate_protocols::consensus::raft::server::{Call, Event, Server};
 use quorate_protocols::consensus::raft::{Application, Durable, Outcome, Refusal, Role};
 use quorate_protocols::values::timeouts::Timeout;
 use quorate_roster::{self as roster, Logged, MemberError, Progress, RaftCall};
-use quorate_udp::{Deployment, Handle};
+use quorate_udp::Deployment;
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::failure::Failure;
 use crate::members::{Probes, Raft};
-use crate::pipeline::{BATCHES_VERSION, Session};
+use crate::pipeline::BATCHES_VERSION;
 use crate::service::{BadSettings, Fields, Served};
 
 /// The longest command. It fits a message of QUIC, and exceeds a request on the client port.
@@ -123,18 +122,6 @@ pub(crate) fn set_timeouts(
     Ok(())
 }
 
-/// Makes sure that no earlier command of the session takes effect from now on, so that a read can
-/// follow. A later command of the session does that, such as `nothing`, which changes no state.
-pub(crate) async fn settle<A: Application>(
-    node: &Handle<Server<A>>,
-    session: &mut Session,
-    nothing: A::Operation,
-) -> Result<(), Failure> {
-    let request = Request::Command(nothing);
-    let call_nothing = async |session: &mut Session| session.call(node, request).await;
-    session.settle(call_nothing).await
-}
-
 /// The application after all entries of the log. The snapshot and the log themselves still hold
 /// what has been deleted. And a clone of the node's own store would make its next command copy a
 /// state machine, whereas this copies it on the caller's thread.
@@ -142,7 +129,7 @@ pub(crate) fn latest_values<A: Application>(durable: Durable<A>) -> A {
     let mut store = durable.snapshot.store;
     let mut index = durable.snapshot.position.index.next();
     while let Some(entry) = durable.log.get(index) {
-        store.apply(index, &entry.command, u32::MAX);
+        store.apply(index, entry, u32::MAX);
         index = index.next();
     }
     store.values

@@ -27,6 +27,16 @@ pub enum RaftError {
     /// The node no longer runs. [`RaftNode::stopped`](crate::RaftNode::stopped) gives the reason.
     #[error("the node has stopped")]
     Stopped,
+    /// This node knows that it is no longer a member. Shut it down, and use another.
+    #[error("the node was removed from the cluster")]
+    Removed,
+    /// The command of [`RaftNode::call_in_term`](crate::RaftNode::call_in_term) has reached the
+    /// leader of another term.
+    #[error("the leader's term is {term}, not the one that the command requires")]
+    OtherTerm {
+        /// The term of that leader.
+        term: u64,
+    },
     /// The request may have taken effect, may do so later, or never.
     #[error("the outcome is unknown: the call may have taken effect, or may do so later")]
     Unknown,
@@ -69,14 +79,14 @@ pub enum RaftError {
     },
     /// The commands that were to be followed are no longer available. Go on from
     /// [`RaftNode::state`](crate::RaftNode::state).
-    #[error("the log is compacted, and its commands begin at index {first}")]
+    #[error("this node keeps the commands, or their replies, only from index {first} on")]
     Compacted {
         /// The first index from which this node can be followed.
         first: u64,
     },
-    /// A command that was to be followed is of another version, and does not fit this one's type.
-    /// Go on from [`RaftNode::state`](crate::RaftNode::state).
-    #[error("the command at index {index} is of another version")]
+    /// A command that was to be followed is of another version, and does not fit this one's type,
+    /// or its reply cannot be read. Go on from [`RaftNode::state`](crate::RaftNode::state).
+    #[error("the command at index {index} or its reply does not fit this program")]
     Undecodable {
         /// The index of its entry.
         index: u64,
@@ -130,10 +140,12 @@ impl From<RaftError> for Failure {
             RaftError::Unknown | RaftError::ReplyLost => Self::Unknown,
             RaftError::Compacted { .. }
             | RaftError::Undecodable { .. }
+            | RaftError::OtherTerm { .. }
             | RaftError::Member(Member::IdTaken(_)) => Self::Failed,
             RaftError::Busy
             | RaftError::NotLeader { .. }
             | RaftError::Stopped
+            | RaftError::Removed
             | RaftError::NotARead
             | RaftError::OtherVersion { .. }
             | RaftError::Member(

@@ -2,26 +2,30 @@
 
 mod commands;
 mod status;
+mod watchdog;
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::{fmt, thread};
 
-use quorate_machine::NodeId;
-use quorate_protocols::consensus::raft::server::Request;
-use quorate_protocols::consensus::raft::{Guard as _, StateMachine};
+use quorate_machine::{NodeId, State};
+use quorate_protocols::consensus::raft::{Encoded, Guard as _, StateMachine, Term};
 use quorate_roster::{Limits, Patience, Step};
-use quorate_udp::{Handle, Options, PublicKey, StartError, Stop};
+use quorate_udp::{CallError, Handle, Options, PublicKey, StartError, Stop};
+use tokio::select;
 use tokio::sync::{oneshot, watch};
 
 use crate::config::{Config, ConfigError, embedded_peer};
 use crate::members::{self, JoinError, Members};
 use crate::raft::{self, Settings};
 use crate::raft_error::RaftError;
+use crate::sequenced::{Done, Sequenced, Task};
 use crate::service::BadSettings;
-use crate::state_machine::{self, Catching, Replicated};
-pub use commands::Commands;
-pub use status::{Role, Status};
+use crate::state_machine::{self, Catching, Order, Replicated};
+pub use commands::{Commands, Position, Replies};
+pub use status::{Followers, Role, Status};
+use watchdog::Watchdog;
 
 /// A running node of a cluster that replicates `S`. Any node takes any request, and forwards it to
 /// the leader. The book's page "Embedding a node" shows a whole program.
@@ -31,8 +35,12 @@ pub struct RaftNode<S: StateMachine>(Arc<Shared<S>>);
 
 struct Shared<S: StateMachine> {
     handle: Handle<Replicated<S>>,
+    sequenced: Sequenced<Replicated<S>>,
+    watchdog: Watchdog,
     members: Arc<Members>,
     status: watch::Receiver<Status>,
+    /// True once this node's own call has removed it. Its log may never show that.
+    has_removed_itself: AtomicBool,
 }
 
 /// The reason why a [`RaftNode`] did not start.
@@ -98,9 +106,12 @@ impl<S: StateMachine> RaftNode<S> {
         let status = status::watch(&handle)?;
         let members = Arc::new(members);
         Ok(Self(Arc::new(Shared {
+            sequenced: Sequenced::attach(&handle),
+            watchdog: Watchdog::start(handle.call_timeout()).map_err(StartError::from)?,
             handle,
             members,
             status,
+            has_removed_itself: AtomicBool::new(false),
         })))
     }
 
@@ -147,14 +158,55 @@ impl<S: StateMachine> RaftNode<S> {
 /// # Commands and reads
 impl<S: StateMachine> RaftNode<S> {
     /// Executes a command. It waits for room and for a leader within [`Options::call_timeout`], and
-    /// takes effect at most once, however often the leader changes meanwhile.
+    /// takes effect at most once, however often the leader changes meanwhile. Calls that arrive
+    /// together share a log entry.
     ///
     /// # Errors
     ///
     /// After [`RaftError::Unknown`], read the state, since a second call is a new command.
     pub async fn call(&self, command: &S::Command) -> Result<S::Reply, RaftError> {
-        let outcome = state_machine::execute(&self.0.handle, command).await;
-        outcome.map_err(|error| self.naming_leader(error))
+        Ok(self.call_with_position(command).await?.1)
+    }
+
+    /// Like [`RaftNode::call`], and also returns the command's position in the log. For a command
+    /// that [`StateMachine::read`] answers, it is that of the last entry which it has seen.
+    ///
+    /// # Errors
+    ///
+    /// As for [`RaftNode::call`].
+    pub async fn call_with_position(
+        &self,
+        command: &S::Command,
+    ) -> Result<(Position, S::Reply), RaftError> {
+        self.order(command, Order::Command).await
+    }
+
+    /// Like [`RaftNode::call_with_position`], but the command takes effect only if the leader that
+    /// logs it has this [term](Status::term). So a leader can act on its own clock, for example to
+    /// end a lease, and the command does no harm if it arrives after another leader took over.
+    ///
+    /// # Errors
+    ///
+    /// [`RaftError::OtherTerm`], or as for [`RaftNode::call`].
+    pub async fn call_in_term(
+        &self,
+        term: u64,
+        command: &S::Command,
+    ) -> Result<(Position, S::Reply), RaftError> {
+        let in_term = |command| Order::InTerm(command, Term(term));
+        self.order(command, in_term).await
+    }
+
+    async fn order(
+        &self,
+        command: &S::Command,
+        order: impl FnOnce(Encoded<S::Command>) -> Order<S>,
+    ) -> Result<(Position, S::Reply), RaftError> {
+        self.require_membership()?;
+        let order = order(Encoded::command::<S>(command)?);
+        let outcome =
+            state_machine::call_until(&self.0.sequenced, self.0.watchdog.deadline(), order);
+        outcome.await.map_err(|error| self.explained(error))
     }
 
     /// Runs `read` on a state with every command that was complete when this was called. It runs on
@@ -167,9 +219,30 @@ impl<S: StateMachine> RaftNode<S> {
         &self,
         read: impl FnOnce(&S) -> T + Send + 'static,
     ) -> Result<T, RaftError> {
-        let confirmed = self.0.handle.call(Request::ReadIndex).await;
-        confirmed.map_err(|error| self.naming_leader(RaftError::of_read(error)))?;
-        self.read_local(read).await
+        Ok(self.read_with_position(read).await?.1)
+    }
+
+    /// Like [`RaftNode::read`], and also returns the position up to which the state has all
+    /// commands. [`RaftNode::follow_replies`] goes on from there.
+    ///
+    /// # Errors
+    ///
+    /// As for [`RaftNode::read`].
+    pub async fn read_with_position<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&S) -> T + Send + 'static,
+    ) -> Result<(Position, T), RaftError> {
+        self.require_membership()?;
+        let end = |done: Done<'_, _>| match done {
+            Done::Ready(state, _) => read_with_index(state, read),
+            Done::Executed { .. } => unreachable!("a read is not logged"),
+        };
+        let deadline = self.0.watchdog.deadline();
+        let (index, value) = match self.0.sequenced.run_until(deadline, Task::Read, end).await {
+            Err(RaftError::Unknown) => Err(self.explained(CallError::Refused.into())),
+            outcome => outcome.map_err(|error| self.explained(error)),
+        }??;
+        Ok((Position::end_of(index), value))
     }
 
     /// Like [`RaftNode::read`], on this node's own state, which may lag. It needs no other node.
@@ -181,7 +254,7 @@ impl<S: StateMachine> RaftNode<S> {
         &self,
         read: impl FnOnce(&S) -> T + Send + 'static,
     ) -> Result<T, RaftError> {
-        Ok(self.read_with_index(read).await?.1)
+        Ok(self.inspect(read).await?.1)
     }
 
     /// A clone of this node's own state, with the index of the last entry that it includes.
@@ -190,32 +263,29 @@ impl<S: StateMachine> RaftNode<S> {
     ///
     /// As for [`RaftNode::read_local`].
     pub async fn state(&self) -> Result<(u64, S), RaftError> {
-        self.read_with_index(S::clone).await
+        self.inspect(S::clone).await
     }
 
-    async fn read_with_index<T: Send + 'static>(
+    async fn inspect<T: Send + 'static>(
         &self,
         read: impl FnOnce(&S) -> T + Send + 'static,
     ) -> Result<(u64, T), RaftError> {
-        let look = self.0.handle.inspect(|state, _| {
-            let raft = &state.volatile.raft;
-            let application = &raft.store.values;
-            let outcome = Catching::run(|| match application.get() {
-                Some(state) => Ok(read(state)),
-                None if application.is_initial() => Ok(read(&S::default())),
-                None => Err(RaftError::OtherVersion {
-                    version: application.current_version(),
-                }),
-            });
-            let panicked = |panic| RaftError::ReadFailed(format!("the read panicked: {panic}"));
-            Ok((raft.commit.0, outcome.map_err(panicked)??))
-        });
+        let look = self
+            .0
+            .handle
+            .inspect(|state, _| read_with_index(state, read));
         look.await.map_err(RaftError::of_inspection)?
     }
 
     /// The commands that take effect from the entry at `index` on. The first entry has index 1.
     pub fn follow(&self, index: u64) -> Commands<S> {
         Commands::new(self.clone(), index)
+    }
+
+    /// The commands that take effect after `position`, each with its own position and its reply.
+    /// The log holds no replies, so a node keeps only the latest 16 MiB of them.
+    pub fn follow_replies(&self, position: Position) -> Replies<S> {
+        Replies::new(self.clone(), position)
     }
 
     /// Converts the cluster's state to `version`, unless it has that or a later one. Every node
@@ -226,18 +296,48 @@ impl<S: StateMachine> RaftNode<S> {
     /// If this program lacks the version, or as for [`RaftNode::call`].
     pub async fn upgrade(&self, version: u32) -> Result<(), RaftError> {
         let request = state_machine::upgrade_request(version)?;
-        let applied = self.0.handle.call(request).await;
-        state_machine::upgraded(applied.map_err(|error| self.naming_leader(error.into()))?)
+        self.require_membership()?;
+        let applied = select! {
+            applied = self.0.handle.call(request) => applied,
+            () = self.0.watchdog.deadline() => Err(CallError::Unknown),
+        };
+        state_machine::upgraded(applied.map_err(|error| self.explained(error.into()))?)
     }
 
-    fn naming_leader(&self, error: RaftError) -> RaftError {
+    fn require_membership(&self) -> Result<(), RaftError> {
+        if self.0.has_removed_itself.load(Ordering::Relaxed) || self.0.status.borrow().is_removed {
+            return Err(RaftError::Removed);
+        }
+        Ok(())
+    }
+
+    /// Adds to a refusal what only the node's status tells.
+    fn explained(&self, error: RaftError) -> RaftError {
         if let RaftError::NotLeader { .. } = error {
-            return RaftError::NotLeader {
-                leader: self.status().leader,
-            };
+            let leader = self.status().leader;
+            let removed = self.require_membership().err();
+            return removed.unwrap_or(RaftError::NotLeader { leader });
         }
         error
     }
+}
+
+/// Runs `read` on a node's state, and returns the index of the last entry that the state includes.
+fn read_with_index<S: StateMachine, T>(
+    state: &State<Replicated<S>>,
+    read: impl FnOnce(&S) -> T,
+) -> Result<(u64, T), RaftError> {
+    let raft = &state.volatile.raft;
+    let application = &raft.store.values;
+    let outcome = Catching::run(|| match application.get() {
+        Some(state) => Ok(read(state)),
+        None if application.is_initial() => Ok(read(&S::default())),
+        None => Err(RaftError::OtherVersion {
+            version: application.current_version(),
+        }),
+    });
+    let panicked = |panic| RaftError::ReadFailed(format!("the read panicked: {panic}"));
+    Ok((raft.commit.0, outcome.map_err(panicked)??))
 }
 
 /// # Status
@@ -299,14 +399,20 @@ impl<S: StateMachine> RaftNode<S> {
         self.take(Step::Promote(id.0)).await
     }
 
-    /// Removes a member for ever, and revokes its key. The member itself is not told, so shut it
-    /// down.
+    /// Removes a member for ever, and revokes its key. Shut the member down afterwards. Its calls
+    /// fail with [`RaftError::Removed`] if it was the leader or has made this call, and otherwise
+    /// time out, since it is not told.
     ///
     /// # Errors
     ///
     /// If the cluster would be left without a live majority, or no majority answers in time.
     pub async fn remove(&self, id: NodeId) -> Result<(), RaftError> {
-        self.take(Step::Remove(id.0)).await
+        let is_me = id == self.id();
+        if !(is_me && self.require_membership().is_err()) {
+            self.take(Step::Remove(id.0)).await?;
+        }
+        self.0.has_removed_itself.fetch_or(is_me, Ordering::Relaxed);
+        Ok(())
     }
 
     /// Makes a voter the leader.
@@ -328,6 +434,7 @@ impl<S: StateMachine> RaftNode<S> {
 
     /// To look up a name blocks, and is rare, so it gets a thread.
     async fn take(&self, step: Step) -> Result<(), RaftError> {
+        self.require_membership()?;
         let members = Arc::clone(&self.0.members);
         let (sender, prepared) = oneshot::channel();
         thread::Builder::new()

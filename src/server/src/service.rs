@@ -7,11 +7,11 @@ use std::fmt::Debug;
 use std::future::ready;
 use std::ops::RangeInclusive;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use quorate_machine::protocol::{Answer, Calls};
 use quorate_machine::{Machine, NodeId, NodeSet, State};
-use quorate_udp::{Deployment, Handle};
+use quorate_udp::{CallError, Deployment, Handle};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -20,9 +20,10 @@ pub use crate::call_parser::Words;
 pub use crate::failure::Failure;
 use crate::members::Probes;
 use crate::memory_estimate::bytes_of;
-use crate::pipeline::{BATCH_COMMANDS_MAX, Command, Replies, Session};
+use crate::pipeline::{BATCH_COMMANDS_MAX, Command, Replies};
 pub use crate::pipeline::{KeyCommand, KeyReply};
 use crate::quota::{Measure, Usage};
+use crate::sequenced::{self, Batched, Sequenced};
 pub(crate) use running::{Running, Startable};
 
 /// A protocol under its name, as the commands `init` and `serve` know it.
@@ -147,6 +148,8 @@ pub struct Served<M: Machine> {
     execute: Execute<M>,
     /// The number of commands that `execute` can take at once.
     commands_max: usize,
+    /// Makes sure that no earlier command can still take effect, if the protocol can.
+    settle: Option<Settle<M>>,
     status: Status<M>,
     pub(crate) probes: Probes<M>,
     pub(crate) quorum: Quorum<M>,
@@ -166,16 +169,16 @@ type Status<M> = Arc<dyn Fn(NodeId, &State<M>) -> Fields + Send + Sync>;
 type AddsData<M> = Box<
     dyn for<'a> Fn(&'a Handle<M>, &'a [String]) -> Task<'a, Result<bool, Failure>> + Send + Sync,
 >;
-type Execute<M> =
-    Box<dyn for<'a> Fn(&'a Handle<M>, &'a mut Session, &'a [Command]) -> Task<'a> + Send + Sync>;
+type Execute<M> = Box<dyn for<'a> Fn(&'a Handle<M>, &'a [Command]) -> Task<'a> + Send + Sync>;
+type Settle<M> = Box<dyn Fn(&Handle<M>) -> Task<'_, Result<(), Failure>> + Send + Sync>;
 
 fn boxed<M: Machine>(
-    execute: impl AsyncFn(&Handle<M>, &mut Session, &[Command]) -> Replies + Send + Sync + 'static,
+    execute: impl AsyncFn(&Handle<M>, &[Command]) -> Replies + Send + Sync + 'static,
 ) -> Execute<M> {
     let execute = Arc::new(execute);
-    Box::new(move |node, session, commands| {
+    Box::new(move |node, commands| {
         let execute = Arc::clone(&execute);
-        Box::pin(async move { execute(node, session, commands).await })
+        Box::pin(async move { execute(node, commands).await })
     })
 }
 
@@ -189,7 +192,7 @@ impl<M: Machine> Served<M> {
         deployment: Deployment<M>,
         call: impl AsyncFn(&Handle<M>, Words<'_>) -> Result<Json, Failure> + Send + Sync + 'static,
     ) -> Self {
-        let served = Self::batched(deployment, async move |node, _, commands| {
+        let served = Self::batched(deployment, async move |node, commands| {
             let Command::Call(words) = &commands[0] else {
                 return vec![Err(Command::no_keys())];
             };
@@ -198,21 +201,23 @@ impl<M: Machine> Served<M> {
         });
         Self {
             commands_max: 1,
+            settle: None,
             ..served
         }
     }
 
     /// `execute` gets the next commands of a connection, and executes as many of the first as it
     /// can keep in order, at least one. A command whose outcome it reports as unknown must never
-    /// take effect after a later one of the session.
+    /// take effect after a later one.
     pub(crate) fn batched<F>(deployment: Deployment<M>, execute: F) -> Self
     where
-        F: AsyncFn(&Handle<M>, &mut Session, &[Command]) -> Replies + Send + Sync + 'static,
+        F: AsyncFn(&Handle<M>, &[Command]) -> Replies + Send + Sync + 'static,
     {
         Self {
             deployment,
             execute: boxed(execute),
             commands_max: BATCH_COMMANDS_MAX,
+            settle: Some(Box::new(|_| Box::pin(ready(Ok(()))))),
             status: Arc::new(|_, _| Fields::new()),
             probes: Probes::default(),
             quorum: Arc::new(|_, all| (all, all.majority())),
@@ -220,6 +225,31 @@ impl<M: Machine> Served<M> {
             adds_data: Box::new(|_, _| Box::pin(ready(Ok(true)))),
             tombstones: None,
             leaves_record: |_, _| false,
+        }
+    }
+
+    /// Like [`Served::batched`], for a protocol whose commands all go through a sequencer.
+    pub(crate) fn sequenced<F>(deployment: Deployment<M>, execute: F) -> Self
+    where
+        M: Batched,
+        F: AsyncFn(&Sequenced<M>, &[Command]) -> Replies + Send + Sync + 'static,
+    {
+        let sequenced = Arc::new(OnceLock::new());
+        let same = Arc::clone(&sequenced);
+        let settle: Settle<M> = Box::new(move |node| {
+            let sequenced = Arc::clone(&same);
+            Box::pin(async move {
+                let sequenced = sequenced.get_or_init(|| Sequenced::attach(node));
+                let settled = sequenced.run(sequenced::Task::Settle, |_| ()).await;
+                settled.map_err(|_| CallError::Refused.into())
+            })
+        });
+        Self {
+            commands_max: M::LIMITS.commands,
+            settle: Some(settle),
+            ..Self::batched(deployment, async move |node, commands| {
+                execute(sequenced.get_or_init(|| Sequenced::attach(node)), commands).await
+            })
         }
     }
 
@@ -270,9 +300,9 @@ impl<M: Machine> Served<M> {
         F: AsyncFn(&Handle<M>, KeyCommand) -> Result<KeyReply, Failure> + Send + Sync + 'static,
     {
         let call = self.execute;
-        self.execute = boxed(async move |node, session, commands| match &commands[0] {
+        self.execute = boxed(async move |node, commands| match &commands[0] {
             Command::Key(command) => vec![execute(node, command.clone()).await],
-            Command::Call(_) => call(node, session, commands).await,
+            Command::Call(_) => call(node, commands).await,
         });
         self
     }

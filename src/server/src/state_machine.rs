@@ -11,24 +11,27 @@
 //! the new `program_version` at every node, run `call @upgrade VERSION`, or use [`upgrade`]. A node
 //! that still runs the old program then stops, and loses nothing.
 
+mod batches;
+
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use quorate_machine::State;
 use quorate_protocols::consensus::raft::server::{Request, Server};
 use quorate_protocols::consensus::raft::{
-    Application as _, Applied, Encoded, Guard, Instruction, Panicked, Role, StateMachine,
+    Applied, Encoded, GROUP_BYTES, Guard, Instruction, Panicked, Role, StateMachine,
     UserApplication,
 };
-use quorate_udp::{CallError, Deployment, Handle, Pending};
+use quorate_udp::{Deployment, Handle, Pending};
 use serde_json::json;
 
 use crate::failure::Failure;
 use crate::memory_estimate::bytes_of;
-use crate::pipeline::{Command, Replies, Session, parse};
+use crate::pipeline::parse;
 use crate::quota::Usage;
 use crate::raft::{self, COMMAND_BYTES_MAX, Settings};
 use crate::raft_error::RaftError;
-use crate::service::{BadSettings, Fields, Json, Served, Service};
+use crate::service::{BadSettings, Fields, Served, Service};
+pub(crate) use batches::{Order, call_until};
 
 /// One node of a cluster that replicates `S`.
 pub type Replicated<S> = Server<UserApplication<S, Catching>>;
@@ -53,7 +56,7 @@ impl Guard for Catching {
 /// Serves `S` under `name`. `CALL` takes its commands, and the words `@upgrade VERSION`.
 pub fn service<S: StateMachine>(name: &str) -> Service {
     Service::with_settings(name, 1..=64, |name, settings: Settings, _| {
-        let mut served = Served::batched(deployment::<S>(name, settings)?, execute_commands);
+        let mut served = Served::sequenced(deployment::<S>(name, settings)?, batches::execute);
         served.adds_data = Box::new(|node, words| Box::pin(adds_data(node, words)));
         served.measure = |durable| {
             let application = raft::latest_values(durable);
@@ -87,24 +90,13 @@ pub fn call<S: StateMachine>(
     node: &Handle<Replicated<S>>,
     command: &S::Command,
 ) -> Result<S::Reply, Failure> {
-    let prepared = prepare(node, encode::<S>(command)?, Vec::new());
-    let (request, _) = prepared.wait().map_err(RaftError::of_inspection)??;
+    let prepared = prepare(node, encode::<S>(command)?);
+    let request = prepared.wait().map_err(RaftError::of_inspection)??;
     Ok(reply(node.call(request).wait()?)?)
 }
 
-/// Like [`call`], on any async executor.
-///
-/// # Errors
-///
-/// See [`call`].
-pub async fn call_async<S: StateMachine>(
-    node: &Handle<Replicated<S>>,
-    command: &S::Command,
-) -> Result<S::Reply, Failure> {
-    Ok(execute(node, command).await?)
-}
-
-/// Like [`call_async`], with a typed error, and for any [`Guard`].
+/// Like [`call`], on any async executor, with a typed error, and for any [`Guard`]. Each call takes
+/// a log entry of its own, whereas those of a [`RaftNode`](crate::RaftNode) share entries.
 ///
 /// # Errors
 ///
@@ -113,8 +105,8 @@ pub async fn execute<S: StateMachine, G: Guard>(
     node: &Handle<Server<UserApplication<S, G>>>,
     command: &S::Command,
 ) -> Result<S::Reply, RaftError> {
-    let prepared = prepare(node, Encoded::command::<S>(command)?, Vec::new());
-    let (request, _) = prepared.await.map_err(RaftError::of_inspection)??;
+    let prepared = prepare(node, Encoded::command::<S>(command)?);
+    let request = prepared.await.map_err(RaftError::of_inspection)??;
     let failed = match request {
         Request::Command(_) => RaftError::from,
         Request::Read(_) | Request::ReadIndex => RaftError::of_read,
@@ -133,6 +125,11 @@ pub fn upgrade<S: StateMachine>(node: &Handle<Replicated<S>>, version: u32) -> R
 }
 
 pub(crate) fn upgrade_request<S: StateMachine>(version: u32) -> Result<Requested<S>, RaftError> {
+    require_version::<S>(version)?;
+    Ok(Request::Command(Instruction::Upgrade(version)))
+}
+
+fn require_version<S: StateMachine>(version: u32) -> Result<(), RaftError> {
     let oldest = UserApplication::<S>::oldest_version();
     let latest = S::VERSION;
     if !(oldest..=latest).contains(&version) {
@@ -142,7 +139,7 @@ pub(crate) fn upgrade_request<S: StateMachine>(version: u32) -> Result<Requested
             latest,
         });
     }
-    Ok(Request::Command(Instruction::Upgrade(version)))
+    Ok(())
 }
 
 pub(crate) fn upgraded<S: StateMachine>(applied: Applied<S>) -> Result<(), RaftError> {
@@ -168,104 +165,51 @@ async fn adds_data<S: StateMachine>(
     if !S::adds_data(&command) {
         return Ok(false);
     }
-    let prepared = prepare(node, encode::<S>(&command)?, Vec::new());
-    let (request, _) = prepared.await.map_err(RaftError::of_inspection)??;
+    let prepared = prepare(node, encode::<S>(&command)?);
+    let request = prepared.await.map_err(RaftError::of_inspection)??;
     Ok(!matches!(request, Request::Read(_)))
-}
-
-/// Executes the first commands of a connection.
-async fn execute_commands<S: StateMachine>(
-    node: &Handle<Replicated<S>>,
-    session: &mut Session,
-    commands: &[Command],
-) -> Replies {
-    let outcome = match &commands[0] {
-        Command::Call(words) if is_upgrade(words) => {
-            execute_upgrade(node, session, &words[1..]).await
-        }
-        Command::Call(_) | Command::Key(_) => execute_batch(node, session, commands).await,
-    };
-    outcome.unwrap_or_else(|failure| vec![Err(failure)])
-}
-
-async fn execute_upgrade<S: StateMachine>(
-    node: &Handle<Replicated<S>>,
-    session: &mut Session,
-    words: &[String],
-) -> Result<Replies, Failure> {
-    let request = upgrade_request(parse(words)?)?;
-    upgraded(session.call(node, request).await?)?;
-    Ok(vec![Ok(Json::of(&"Done").into())])
-}
-
-/// The error is that of the first command.
-async fn execute_batch<S: StateMachine>(
-    node: &Handle<Replicated<S>>,
-    session: &mut Session,
-    commands: &[Command],
-) -> Result<Replies, Failure> {
-    let (first, later) = session.parse_batch(commands, |command| match command {
-        Command::Call(words) => encode::<S>(&parse(words)?),
-        Command::Key(_) => Err(Command::no_keys()),
-    })?;
-    let (request, count) = prepare(node, first, later)
-        .await
-        .map_err(RaftError::of_inspection)??;
-    if let Request::Read(_) = request {
-        raft::settle(node, session, Instruction::Batch(Vec::new())).await?;
-    }
-    let applied = match session.call(node, request).await {
-        Ok(Applied::Batch(applied)) => applied,
-        Ok(applied) if count == 1 => vec![applied],
-        Ok(_) => return Ok(vec![Err(CallError::Unknown.into()); count]),
-        Err(error) => return Ok(vec![Err(error.into()); count]),
-    };
-    session.note_batch(count, applied.len());
-    let json = |applied| Ok(Json::of(&reply(applied)?).into());
-    Ok(applied.into_iter().map(json).collect())
 }
 
 fn encode<S: StateMachine>(command: &S::Command) -> Result<Encoded<S::Command>, Failure> {
     Encoded::command::<S>(command).map_err(Failure::invalid)
 }
 
-/// Makes the request for `first` and, unless that is a read, for the `later` commands up to the
-/// next read. Returns it with the number of its commands. Only the node's state can tell what is a
-/// read.
+/// Makes the request for a single command.
 fn prepare<S: StateMachine, G: Guard>(
     node: &Handle<Server<UserApplication<S, G>>>,
-    mut first: Encoded<S::Command>,
-    later: Vec<Encoded<S::Command>>,
-) -> Pending<Result<(Requested<S, G>, usize), RaftError>> {
+    mut command: Encoded<S::Command>,
+) -> Pending<Result<Requested<S, G>, RaftError>> {
     node.inspect(move |state, _| {
-        let application = &state.volatile.raft.store.values;
-        if !application.admits(&mut first) {
-            let version = application.current_version();
-            return Err(RaftError::OtherVersion { version });
-        }
-        match application.try_read(&first) {
-            // In the log it would reach `apply`, where the same panic would stop every node.
-            Some(Applied::ReadFailed(reason)) => return Err(RaftError::ReadFailed(reason)),
-            Some(_) => return Ok((Request::Read(Instruction::Command(first)), 1)),
-            None => {}
-        }
-        let version = application.current_version();
-        let mut batch = vec![first];
-        batch.extend(later.into_iter().take_while(|command| {
-            command.has_form(version) && application.try_read(command).is_none()
-        }));
-        let count = batch.len();
-        let instruction = match count {
-            1 => Instruction::Command(batch.remove(0)),
-            _ => Instruction::Batch(batch),
-        };
-        if UserApplication::<S, G>::operation_bytes(&instruction) > COMMAND_BYTES_MAX as usize {
-            return Err(RaftError::TooLong {
-                bytes_max: COMMAND_BYTES_MAX,
-            });
-        }
-        Ok((Request::Command(instruction), count))
+        let is_read = admit(&state.volatile.raft.store.values, &mut command)?;
+        let instruction = Instruction::Command(command);
+        Ok(if is_read {
+            Request::Read(instruction)
+        } else {
+            Request::Command(instruction)
+        })
     })
+}
+
+/// Prepares a command for the log, and returns true if it is a read. Only the state can tell that.
+fn admit<S: StateMachine, G: Guard>(
+    application: &UserApplication<S, G>,
+    command: &mut Encoded<S::Command>,
+) -> Result<bool, RaftError> {
+    if !application.admits(command) {
+        let version = application.current_version();
+        return Err(RaftError::OtherVersion { version });
+    }
+    match application.try_read(command) {
+        // In the log it would reach `apply`, where the same panic would stop every node.
+        Some(Applied::ReadFailed(reason)) => Err(RaftError::ReadFailed(reason)),
+        Some(_) => Ok(true),
+        None if command.bytes() + GROUP_BYTES > COMMAND_BYTES_MAX as usize => {
+            Err(RaftError::TooLong {
+                bytes_max: COMMAND_BYTES_MAX,
+            })
+        }
+        None => Ok(false),
+    }
 }
 
 fn reply<S: StateMachine>(applied: Applied<S>) -> Result<S::Reply, RaftError> {
@@ -276,9 +220,12 @@ fn reply<S: StateMachine>(applied: Applied<S>) -> Result<S::Reply, RaftError> {
         Applied::NotARead => Err(RaftError::NotARead),
         Applied::ReadFailed(reason) => Err(RaftError::ReadFailed(reason)),
         Applied::ReplyLost => Err(RaftError::ReplyLost),
-        Applied::Done | Applied::Conflict | Applied::Forgotten | Applied::Batch(_) => {
-            Err(RaftError::Unknown)
-        }
+        Applied::OtherTerm(term) => Err(RaftError::OtherTerm { term: term.0 }),
+        Applied::Done
+        | Applied::Conflict
+        | Applied::Forgotten
+        | Applied::Batch(_)
+        | Applied::Group(..) => Err(RaftError::Unknown),
     }
 }
 

@@ -12,7 +12,7 @@ use quorate_machine::{CallId, Machine, State};
 use crate::call_error::CallError;
 use crate::companion::Companion;
 use crate::deadlines::Deadlines;
-use crate::queue::{Call, Inspection, Observer, QUEUE_MAX, Queue, Respond};
+use crate::queue::{AnyBatcher, Call, Inspection, Observer, QUEUE_MAX, Queue, Respond};
 
 /// No further client request begins while those in progress have this
 /// [size](quorate_machine::protocol::Calls::request_bytes), together with the [`Abandoned`] ones.
@@ -93,6 +93,7 @@ pub(crate) struct Callers<M: Machine> {
     subscribers: Vec<flume::Sender<M::Event>>,
     observers: Vec<Observer<M>>,
     pub(crate) companion: Option<Companion<M>>,
+    batcher: Option<Box<dyn AnyBatcher<M>>>,
 }
 
 impl<M: Machine> Drop for Callers<M> {
@@ -122,6 +123,7 @@ impl<M: Machine> Callers<M> {
             subscribers: Vec::new(),
             observers: Vec::new(),
             companion: None,
+            batcher: None,
         }
     }
 
@@ -201,6 +203,7 @@ impl<M: Machine> Callers<M> {
     /// too long, each with the time of its arrival.
     fn take_from_queue(&mut self, state: &State<M>, now: Duration) -> Vec<(Duration, Call<M>)> {
         let queue = Arc::clone(&self.queue);
+        self.queue_batches(state);
         let mut requests = queue.lock();
         requests.is_woken = false;
         self.subscribers.append(&mut requests.subscribers);
@@ -209,7 +212,7 @@ impl<M: Machine> Callers<M> {
         let inspections = from_fn(|| Some(requests.inspections.pop_first()?.1));
         self.inspections
             .extend(inspections.take(INSPECTIONS_PER_TURN_MAX));
-        self.has_more_requests = !requests.inspections.is_empty();
+        self.has_more_requests = !requests.inspections.is_empty() || requests.batcher.is_some();
 
         if self
             .arrivals
@@ -244,6 +247,26 @@ impl<M: Machine> Callers<M> {
         observers.retain_mut(|observe| observe(state));
         self.observers.append(&mut observers);
         calls
+    }
+
+    /// Puts the batcher's new requests into the queue, where they wait for room like any other.
+    fn queue_batches(&mut self, state: &State<M>) {
+        let new = self.queue.lock().batcher.take();
+        self.batcher = new.or(self.batcher.take());
+        for call in self.batcher.iter_mut().flat_map(|it| it.take_calls(state)) {
+            let mut requests = self.queue.lock();
+            if requests.wants_stop {
+                (call.respond)(Err(CallError::Stopped));
+            } else {
+                let number = requests.number();
+                requests.calls.insert(number, call);
+            }
+        }
+    }
+
+    /// Gives the batcher the outcomes of this turn.
+    pub(crate) fn end_turn(&mut self, state: &State<M>) {
+        self.has_more_requests |= self.batcher.as_mut().is_some_and(|it| it.deliver(state));
     }
 
     /// The inspections that [`Callers::take_calls`] has found in the queue.

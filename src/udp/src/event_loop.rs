@@ -184,6 +184,7 @@ impl<M: Machine> EventLoop<M> {
             let step = self.step(vec![Input::Timer(timer)]);
             self.check_invariant()?;
             self.flush_and_send(Some(step))?;
+            self.callers.end_turn(&self.state);
         }
         Ok(self.machine.stop_timer(&self.state).is_none())
     }
@@ -218,6 +219,7 @@ impl<M: Machine> EventLoop<M> {
                 self.check_invariant()?;
             }
             self.flush_and_send(batch)?;
+            self.callers.end_turn(&self.state);
             self.inspect();
             Ok(())
         })

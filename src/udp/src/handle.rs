@@ -1,6 +1,5 @@
 //! The application's end of a running node: client requests, events and shutdown.
 
-use std::hash::{BuildHasher as _, RandomState};
 use std::pin::Pin;
 use std::sync::{Arc, MutexGuard, OnceLock};
 use std::task::Waker;
@@ -8,9 +7,10 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 use std::{fmt, io};
 
-use quorate_machine::protocol::{Answer, CallIds, Calls};
+use quorate_machine::protocol::{CallIds, Calls};
 use quorate_machine::{Machine, NodeId, State};
 
+use crate::batcher::{Attached, Batcher};
 use crate::call_error::CallError;
 use crate::callers::Callers;
 use crate::companion::Turn;
@@ -73,24 +73,6 @@ impl<T> fmt::Debug for Pending<T> {
     }
 }
 
-/// A client with an id of its own, whose requests are numbered: see [`Handle::call_in`]. A protocol
-/// keeps a record for each recent client, so use a session for many requests.
-#[derive(Debug)]
-pub struct Session {
-    client: u64,
-    serial: u64,
-}
-
-/// A new session, with a random id.
-impl Default for Session {
-    fn default() -> Self {
-        Self {
-            client: RandomState::new().hash_one(()),
-            serial: 0,
-        }
-    }
-}
-
 impl<M: Machine> Handle<M> {
     pub(crate) fn new(options: &Options, waker: Waker, seed: u64) -> (Self, Callers<M>) {
         let queue = Arc::<Queue<M>>::default();
@@ -146,50 +128,22 @@ impl<M: Machine> Handle<M> {
     where
         M: Calls<Request: Send, Reply: Send>,
     {
-        self.call_as(|ids| ids, request)
-    }
-
-    /// Like [`Handle::call`], as the next request of `session`. With a protocol that has request
-    /// ids, a command whose outcome was unknown never takes effect after a later command of its
-    /// session. Wait for each outcome before the next request, which would supersede it.
-    pub fn call_in(&self, session: &mut Session, request: M::Request) -> Pending<M::Reply>
-    where
-        M: Calls<Request: Send, Reply: Send>,
-    {
-        session.serial += 1;
-        let Session { client, serial } = *session;
-        self.call_as(
-            move |ids| CallIds {
-                client,
-                serial,
-                ..ids
-            },
-            request,
-        )
-    }
-
-    /// Makes a client request with the ids that `choose` makes of new ones.
-    fn call_as(
-        &self,
-        choose: impl FnOnce(CallIds) -> CallIds + Send + 'static,
-        request: M::Request,
-    ) -> Pending<M::Reply>
-    where
-        M: Calls<Request: Send, Reply: Send>,
-    {
-        self.enqueue_call(|sender| Call {
-            bytes: M::request_bytes(&request),
-            build: Box::new(|machine: &M, state, ids| machine.call(state, choose(ids), request)),
-            is_retryable: M::is_retryable,
-            respond: Box::new(move |outcome| {
-                let reply = outcome.and_then(|event| match event.map(M::answer) {
-                    Some(Answer::Reply(reply)) => Ok(reply),
-                    Some(Answer::Refused) => Err(CallError::Refused),
-                    Some(Answer::Unknown) | None => Err(CallError::Unknown),
-                });
-                drop(sender.send(reply));
-            }),
+        self.enqueue_call(|sender| {
+            Call::of_request(request, |ids| ids, move |reply| drop(sender.send(reply)))
         })
+    }
+
+    /// Runs `batcher` on the node's thread, in place of any earlier one, and drops it when the node
+    /// stops. The result makes the node take a turn, so wake it when the batcher has new work.
+    pub fn batch(&self, batcher: impl Batcher<M>) -> Waker
+    where
+        M: Calls<Request: Send, Reply: Send>,
+    {
+        if let Ok(mut requests) = self.open_queue() {
+            requests.batcher = Some(Box::new(Attached::new(batcher)));
+            self.wake(requests);
+        }
+        self.waker.clone()
     }
 
     /// Makes any of the machine's `Call`s, once. `build` makes it from the node's state and new

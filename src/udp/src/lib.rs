@@ -72,6 +72,7 @@
 //!
 //! A node logs through [`tracing`], and touches neither signals nor the standard output.
 
+mod batcher;
 mod call_error;
 mod callers;
 mod clock;
@@ -90,12 +91,13 @@ pub mod rollback_guard;
 mod socket;
 mod udp;
 
+pub use batcher::{Batch, Batcher};
 pub use call_error::CallError;
 pub use clock::Clock;
 pub use companion::Turn;
 pub use deployment::{Deployment, StartError};
 pub use event_loop::{EventLoop, Io, Stop};
-pub use handle::{Handle, Pending, Session};
+pub use handle::{Handle, Pending};
 pub use keys::{Ed25519, InvalidKey, Keys, PublicKey, SecretKey};
 pub use names::{Names, resolve};
 pub use network::{Received, Statistics, Transport, Unsendable};

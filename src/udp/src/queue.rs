@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use quorate_machine::protocol::CallIds;
+use quorate_machine::protocol::{Answer, CallIds, Calls};
 use quorate_machine::{Machine, State};
 
 use crate::call_error::CallError;
@@ -29,12 +29,41 @@ pub(crate) type Inspection<M> =
 /// Looks at each new state of a node, until it returns false.
 pub(crate) type Observer<M> = Box<dyn FnMut(&State<M>) -> bool + Send>;
 
+/// A [`Batcher`](crate::Batcher) without its types.
+pub(crate) trait AnyBatcher<M: Machine>: Send {
+    fn take_calls(&mut self, state: &State<M>) -> Vec<Call<M>>;
+    /// Passes on the outcomes that have arrived. Returns true if another turn is due.
+    fn deliver(&mut self, state: &State<M>) -> bool;
+}
+
 /// A client request.
 pub(crate) struct Call<M: Machine> {
     pub(crate) build: Box<dyn FnOnce(&M, &State<M>, CallIds) -> M::Call + Send>,
     pub(crate) is_retryable: fn(&M, &M::Call) -> bool,
     pub(crate) bytes: usize,
     pub(crate) respond: Respond<M::Event>,
+}
+
+impl<M: Calls<Request: Send>> Call<M> {
+    /// A client request with the ids that `choose` makes of new ones.
+    pub(crate) fn of_request(
+        request: M::Request,
+        choose: impl FnOnce(CallIds) -> CallIds + Send + 'static,
+        respond: impl FnOnce(Result<M::Reply, CallError>) + Send + 'static,
+    ) -> Self {
+        Self {
+            bytes: M::request_bytes(&request),
+            build: Box::new(|machine: &M, state, ids| machine.call(state, choose(ids), request)),
+            is_retryable: M::is_retryable,
+            respond: Box::new(move |outcome| {
+                respond(outcome.and_then(|event| match event.map(M::answer) {
+                    Some(Answer::Reply(reply)) => Ok(reply),
+                    Some(Answer::Refused) => Err(CallError::Refused),
+                    Some(Answer::Unknown) | None => Err(CallError::Unknown),
+                }));
+            }),
+        }
+    }
 }
 
 pub(crate) struct Queue<M: Machine>(Mutex<Requests<M>>);
@@ -46,6 +75,7 @@ pub(crate) struct Requests<M: Machine> {
     pub(crate) subscribers: Vec<flume::Sender<M::Event>>,
     pub(crate) observers: Vec<Observer<M>>,
     pub(crate) companion: Option<Companion<M>>,
+    pub(crate) batcher: Option<Box<dyn AnyBatcher<M>>>,
     pub(crate) next_number: u64,
     /// True if the loop was woken and has yet to look at the queue, which saves waking it again.
     pub(crate) is_woken: bool,
@@ -68,6 +98,7 @@ impl<M: Machine> Default for Queue<M> {
             subscribers: Vec::new(),
             observers: Vec::new(),
             companion: None,
+            batcher: None,
             next_number: 0,
             is_woken: false,
             wants_stop: false,
@@ -91,8 +122,9 @@ impl<M: Machine> Queue<M> {
         let subscribers = std::mem::take(&mut requests.subscribers);
         let observers = std::mem::take(&mut requests.observers);
         let companion = requests.companion.take();
+        let batcher = requests.batcher.take();
         drop(requests);
-        drop((subscribers, observers, companion));
+        drop((subscribers, observers, companion, batcher));
         for call in calls.into_values() {
             (call.respond)(Err(CallError::Stopped));
         }

@@ -92,7 +92,7 @@ impl Specification for OneStore {
 
     /// The operations of a model's batch have one key, and replies so short that all are executed.
     fn key_of(call: &Operation) -> &String {
-        if let Operation::Batch(operations) = call
+        if let Operation::Batch(operations) | Operation::Group(operations) = call
             && let Some(first) = operations.first()
         {
             return first.key();
@@ -131,7 +131,7 @@ impl Specification for OneStore {
                 }
                 _ => (Some(new.clone()), Reply::Value(part.clone())),
             },
-            Operation::Batch(operations) => {
+            Operation::Batch(operations) | Operation::Group(operations) => {
                 let mut part = part.clone();
                 let mut replies = Vec::new();
                 for operation in operations.iter() {
@@ -166,7 +166,8 @@ impl Specification for OneStore {
             | Operation::CompareAndSwap { .. }
             | Operation::Increment { .. }
             | Operation::Exchange { .. }
-            | Operation::Batch(_) => false,
+            | Operation::Batch(_)
+            | Operation::Group(_) => false,
         }
     }
 

@@ -88,7 +88,7 @@ pub fn operation(operation: &Operation) -> String {
             format!("{}→{new}", assignment(key, expected.as_deref()))
         }
         Operation::Increment { key, by } => format!("{key}{by:+}"),
-        Operation::Batch(operations) => operations
+        Operation::Batch(operations) | Operation::Group(operations) => operations
             .iter()
             .map(self::operation)
             .collect::<Vec<_>>()

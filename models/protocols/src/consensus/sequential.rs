@@ -102,7 +102,7 @@ impl fmt::Debug for Replica {
 
 /// Applies an operation, or each operation of a batch, to the value of its key.
 fn execute(values: &mut Values, operation: &Operation) -> Reply {
-    if let Operation::Batch(operations) = operation {
+    if let Operation::Batch(operations) | Operation::Group(operations) = operation {
         let replies = operations.iter().map(|part| execute(values, part));
         return Reply::Batch(replies.collect::<Vec<_>>().into());
     }

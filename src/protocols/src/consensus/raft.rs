@@ -171,8 +171,8 @@ pub use state_machine::{Encoded, Previous, StateMachine};
 pub use store::{Application, KeyValues, Store};
 pub use transfer::{Outcome, Transfer};
 pub use user_application::{
-    Applied, Effects, Fragment, FragmentPlace, Guard, Instruction, Panicked, Unguarded,
-    UserApplication,
+    Applied, Effects, Fragment, FragmentPlace, GROUP_BYTES, Guard, Instruction, Packed, Panicked,
+    Unguarded, UserApplication,
 };
 pub use volatile::{Leader, Progress, Role, Volatile};
 

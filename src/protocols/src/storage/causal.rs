@@ -167,7 +167,7 @@ crate::timeouts! {
         /// client's session has seen, plus up to 20% at random. Too short a time refuses clients
         /// that have just moved from another member. A longer one keeps clients waiting during a
         /// partition.
-        give_up_ms = 2_000,
+        give_up_ms = 1_800,
     }
 }
 
@@ -346,7 +346,8 @@ impl FromOperation for Call {
             Operation::CompareAndSwap { .. }
             | Operation::Increment { .. }
             | Operation::Exchange { .. }
-            | Operation::Batch(_) => return None,
+            | Operation::Batch(_)
+            | Operation::Group(_) => return None,
         };
         Some(Self::Put {
             call_id,

@@ -182,7 +182,8 @@ impl FromOperation for Call {
             | kv::Operation::CompareAndSwap { .. }
             | kv::Operation::Increment { .. }
             | kv::Operation::Exchange { .. }
-            | kv::Operation::Batch(_) => None,
+            | kv::Operation::Batch(_)
+            | kv::Operation::Group(_) => None,
         }
     }
 }

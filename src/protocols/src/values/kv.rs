@@ -15,7 +15,7 @@ mod batch;
 mod calls;
 mod records;
 
-pub use batch::BATCH_REPLY_BYTES_MAX;
+pub use batch::{BATCH_REPLY_BYTES_MAX, GROUP_REPLY_BYTES};
 pub use calls::FromOperation;
 pub use records::{Record, Records, Seen};
 
@@ -78,6 +78,9 @@ pub enum Operation {
     /// This is no transaction: the client sends the rest again, and other commands may come
     /// between. Only a store with one log for all keys takes a batch.
     Batch(Arc<[Operation]>),
+    /// A larger batch, which always executes its first operation, and ends once its replies exceed
+    /// [`GROUP_REPLY_BYTES`]. Its reply is a [`Reply::Batch`].
+    Group(Arc<[Operation]>),
 }
 
 /// The state of a key in which an [`Operation::Exchange`] writes.
@@ -159,16 +162,18 @@ impl Operation {
             | Self::CompareAndSwap { key, .. }
             | Self::Increment { key, .. }
             | Self::Exchange { key, .. } => key,
-            Self::Batch(_) => const { &String::new() },
+            Self::Batch(_) | Self::Group(_) => const { &String::new() },
         }
     }
 
     /// The values that the operation writes, or compares with the key's value. A batch has none.
     pub fn values(&self) -> impl Iterator<Item = &String> {
         let values = match self {
-            Self::Get { .. } | Self::Delete { .. } | Self::Increment { .. } | Self::Batch(_) => {
-                [None, None]
-            }
+            Self::Get { .. }
+            | Self::Delete { .. }
+            | Self::Increment { .. }
+            | Self::Batch(_)
+            | Self::Group(_) => [None, None],
             Self::Put { value, .. } | Self::Exchange { new: value, .. } => [Some(value), None],
             Self::CompareAndSwap { expected, new, .. } => [Some(new), expected.as_ref()],
         };
@@ -201,7 +206,7 @@ impl Operation {
                 let next = presence.allows(value).then_some(new).or(value);
                 (next.cloned(), Reply::Value(value.cloned()))
             }
-            Self::Batch(_) => (value.cloned(), Reply::Batch([].into())),
+            Self::Batch(_) | Self::Group(_) => (value.cloned(), Reply::Batch([].into())),
         }
     }
 
@@ -216,7 +221,7 @@ impl Operation {
             }
             Self::Increment { key, .. } => (4, [Some(key.as_str()), None, None]),
             Self::Exchange { key, new, .. } => (6, [Some(key.as_str()), Some(new), None]),
-            Self::Batch(_) => return Digest::of(self),
+            Self::Batch(_) | Self::Group(_) => return Digest::of(self),
         };
         let number = match self {
             Self::Increment { by, .. } => *by,
@@ -225,7 +230,8 @@ impl Operation {
             | Self::Put { .. }
             | Self::Delete { .. }
             | Self::CompareAndSwap { .. }
-            | Self::Batch(_) => 0,
+            | Self::Batch(_)
+            | Self::Group(_) => 0,
         };
         let mut bytes = Vec::with_capacity(self.bytes() + 40);
         bytes.push(kind);
@@ -241,7 +247,7 @@ impl Operation {
 
     /// Length of key and values, in bytes. For a batch, it includes the encoding around them.
     pub fn bytes(&self) -> usize {
-        if let Self::Batch(operations) = self {
+        if let Self::Batch(operations) | Self::Group(operations) = self {
             return Self::batch_bytes(operations);
         }
         self.key().len() + self.values().map(String::len).sum::<usize>()
@@ -251,6 +257,9 @@ impl Operation {
     pub fn execute(&self, values: &mut Map<String, String>) -> Reply {
         if let Self::Batch(operations) = self {
             return batch::execute(operations, values);
+        }
+        if let Self::Group(operations) = self {
+            return batch::execute_group(operations, values);
         }
         let key = self.key();
         let old = if let Self::Put { .. } = self {

@@ -9,7 +9,7 @@ use quorate_udp::{Handle, Pending};
 
 use super::{UNTIL_ALL_HAVE_THEM, failed, no_increment, tunable};
 use crate::failure::Failure;
-use crate::pipeline::{Command, Replies, Session, parse};
+use crate::pipeline::{Command, Replies, parse};
 use crate::service::{Json, KeyCommand, KeyReply, Served, Service};
 
 type Outcome = Pending<Result<Option<Siblings>, Rejection>>;
@@ -26,7 +26,7 @@ pub(super) fn service() -> Service {
 
 /// A node takes requests in their order, and completes each in the step that takes it. So all can
 /// be under way at once, and share a flush.
-async fn execute(node: &Handle<Gossip>, _: &mut Session, commands: &[Command]) -> Replies {
+async fn execute(node: &Handle<Gossip>, commands: &[Command]) -> Replies {
     let begun: Vec<_> = commands
         .iter()
         .map(|command| begin(node, command))

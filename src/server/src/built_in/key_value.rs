@@ -1,11 +1,13 @@
 //! Clients' commands on a store that executes the [`Operation`]s of the key-value state machine.
 
+use std::sync::Arc;
+
 use quorate_protocols::values::kv::{Operation, Presence, Reply};
-use quorate_udp::CallError;
 use serde::Deserialize;
 
 use crate::failure::Failure;
-use crate::pipeline::{Command, Replies, Session, parse};
+use crate::pipeline::{Command, Replies, failed, parse, parse_batch};
+use crate::sequenced::{Batched, Done, Sequenced, Task};
 use crate::service::{Json, KeyCommand, KeyReply};
 
 /// An operation that `CALL` takes: any but a batch, which a client would take for a transaction.
@@ -58,33 +60,54 @@ pub(super) fn operation(command: &Command) -> Result<Operation, Failure> {
     })
 }
 
-/// Executes the first commands by giving `call` one operation, which is a batch of at most
-/// `bytes_max` if there are several.
-pub(super) async fn execute(
-    session: &mut Session,
-    commands: &[Command],
-    bytes_max: usize,
-    call: impl AsyncFn(&mut Session, Operation) -> Result<Reply, Failure>,
-) -> Replies {
-    // A batch is executed not at all if its first reply is long. That command then goes alone.
-    loop {
-        let (first, later) = match session.parse_batch(commands, operation) {
-            Ok(operations) => operations,
-            Err(failure) => return vec![Err(failure)],
-        };
-        let (operation, count) = first.batch_with(later, bytes_max);
-        let replies = match call(session, operation).await {
-            Ok(Reply::Batch(replies)) => replies.to_vec(),
-            Ok(reply) if count == 1 => vec![reply],
-            Ok(_) => return vec![Err(CallError::Unknown.into()); count],
-            Err(failure) => return vec![Err(failure); count],
-        };
-        session.note_batch(count, replies.len());
-        if !replies.is_empty() {
+/// Executes the first commands through the log.
+pub(super) async fn execute<M>(node: &Sequenced<M>, commands: &[Command]) -> Replies
+where
+    M: Batched<Command = Operation, Result = Reply, Error = Failure>,
+{
+    let end = |done: Done<'_, M>| match done {
+        Done::Executed { replies, .. } => replies,
+        Done::Ready(..) => Vec::new(),
+    };
+    let execute = async {
+        let all = Task::Commands(parse_batch(commands, operation)?);
+        match node.run(all, end).await? {
+            replies if replies.is_empty() => {
+                node.run(Task::Retry(operation(&commands[0])?), end).await
+            }
+            replies => Ok(replies),
+        }
+    };
+    match execute.await {
+        Ok(replies) => {
             let answered = commands.iter().zip(replies);
-            return answered
+            answered
                 .map(|(command, reply)| answer(command, reply))
-                .collect();
+                .collect()
+        }
+        Err(failure) => failed(commands, failure),
+    }
+}
+
+/// The operation for a request. A single one is logged as it is, and so is always executed.
+pub(super) fn joined(
+    jobs: Vec<&mut Vec<Operation>>,
+    join: fn(Arc<[Operation]>) -> Operation,
+) -> Operation {
+    let operations: Vec<_> = jobs.into_iter().flat_map(std::mem::take).collect();
+    match <[_; 1]>::try_from(operations) {
+        Ok([single]) => single,
+        Err(operations) => join(operations.into()),
+    }
+}
+
+/// See [`Batched::results`].
+pub(super) fn results(reply: Reply) -> Option<(u64, Vec<Reply>)> {
+    match reply {
+        Reply::Conflict | Reply::Forgotten => None,
+        Reply::Batch(replies) => Some((0, replies.to_vec())),
+        Reply::Done | Reply::Value(_) | Reply::Mismatched | Reply::NotANumber => {
+            Some((0, [reply].into()))
         }
     }
 }

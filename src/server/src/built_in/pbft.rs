@@ -3,22 +3,25 @@
 //! The node that a client connects to signs the requests in its own name, and waits for enough
 //! equal replies. So a client has to trust that node, and no other.
 
+use std::slice;
+
 use quorate_machine::State;
 use quorate_protocols::consensus::pbft::{
     self, DeployedKeys, OPERATION_BYTES_MAX, Pbft, REPLICAS_MAX, ViewStatus,
 };
-use quorate_protocols::values::kv::Operation;
+use quorate_protocols::values::kv::{Operation, Reply};
 use quorate_protocols::values::timeouts::Timeout;
 use quorate_roster::Progress;
-use quorate_udp::{Deployment, Handle};
+use quorate_sequencer::Limits;
+use quorate_udp::Deployment;
 
-use super::groups::Groups;
 use super::key_value;
 use super::timeouts::{Settings, Tunable};
 use crate::failure::Failure;
 use crate::memory_estimate::bytes_of;
-use crate::pipeline::{BATCHES_VERSION, Command, Replies, Session};
+use crate::pipeline::{BATCH_COMMANDS_MAX, BATCHES_VERSION};
 use crate::quota::Usage;
+use crate::sequenced::{Batched, Plan};
 use crate::service::{Fields, Served, Service};
 
 type Replica = Pbft<DeployedKeys>;
@@ -31,11 +34,7 @@ pub(super) fn service() -> Service {
             timeouts,
             ..Pbft::deployed(me, members, signer)
         });
-        let groups = Groups::new(OPERATION_BYTES_MAX);
-        let mut served = Served::batched(
-            deployment.version(BATCHES_VERSION),
-            async move |node, session, commands| execute(node, &groups, session, commands).await,
-        );
+        let mut served = Served::sequenced(deployment.version(BATCHES_VERSION), key_value::execute);
         // The checkpoints share their memory with these values, and still hold deleted ones.
         served.measure = |durable| Usage::of_data(bytes_of(&durable.service.values));
         served.probes.has_liars = true;
@@ -45,22 +44,38 @@ pub(super) fn service() -> Service {
     })
 }
 
-async fn execute(
-    node: &Handle<Replica>,
-    groups: &Groups,
-    session: &mut Session,
-    commands: &[Command],
-) -> Replies {
-    let call = async |session: &mut Session, operation: Operation| {
+impl Batched for Replica {
+    type Command = Operation;
+    type Result = Reply;
+    type Error = Failure;
+
+    const LIMITS: Limits = Limits {
+        commands: BATCH_COMMANDS_MAX,
+        bytes: OPERATION_BYTES_MAX,
+    };
+    const READ_INDEX: Option<Operation> = None;
+
+    fn bytes(operation: &Operation) -> usize {
+        Operation::batch_bytes(slice::from_ref(operation))
+    }
+
+    fn plan(_: &State<Self>, operations: &mut Vec<Operation>) -> Result<Plan, Failure> {
         // The replica would only refuse it, and so advise the client to try again.
-        if operation.bytes() > OPERATION_BYTES_MAX {
+        if operations[0].bytes() > OPERATION_BYTES_MAX {
             return Err(Failure::invalid(format!(
                 "a key and its values have at most {OPERATION_BYTES_MAX} bytes together"
             )));
         }
-        Ok(session.call(node, operation).await?)
-    };
-    groups.execute(session, commands, call).await
+        Ok(Plan::Write)
+    }
+
+    fn request(jobs: Vec<&mut Vec<Operation>>) -> Operation {
+        key_value::joined(jobs, Operation::Batch)
+    }
+
+    fn results(reply: Reply) -> Option<(u64, Vec<Reply>)> {
+        key_value::results(reply)
+    }
 }
 
 fn progress(state: &State<Replica>) -> Progress {

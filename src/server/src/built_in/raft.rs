@@ -4,78 +4,79 @@
 //! write are answered from this node's own store, after a read index.
 
 use std::ops::Deref;
-use std::sync::{Arc, Mutex};
+use std::slice;
 
 use bytes::Bytes;
+use quorate_machine::State;
 use quorate_protocols::consensus::raft::KeyValues;
 use quorate_protocols::consensus::raft::server::{Request, Server};
 use quorate_protocols::values::kv::{Operation, Reply};
-use quorate_udp::Handle;
-use tokio::sync::OnceCell;
+use quorate_sequencer::Limits;
 
-use super::groups::{self, Groups};
 use super::key_value;
 use crate::failure::Failure;
 use crate::memory_estimate::bytes_of;
-use crate::pipeline::{Command, Replies, Session};
+use crate::pipeline::{BATCH_COMMANDS_MAX, Command, Replies};
 use crate::quota::Usage;
 use crate::raft::{self, Settings};
+use crate::sequenced::{Batched, Done, Plan, RAFT_LIMITS, Sequenced, Task};
 use crate::service::{KeyCommand, KeyReply, Served, Service};
 
-/// The limit on a batch of several commands, in bytes.
-const BATCH_BYTES_MAX: usize = 256 << 10;
 /// The length from which a reply shares a value with the store. A shorter one is quicker to copy.
 const SHARED_BYTES_MIN: usize = 4 << 10;
 
 pub(super) fn service() -> Service {
     Service::with_settings("raft", 1..=64, |name, settings: Settings, _| {
-        let reads = Reads::default();
-        let groups = Groups::new(BATCH_BYTES_MAX);
-        let mut served = Served::batched(
-            settings.deployment(name)?,
-            async move |node, session, commands| {
-                execute(node, &reads, &groups, session, commands).await
-            },
-        )
-        .adding_data_if(key_value::adds_data);
+        let served = Served::sequenced(settings.deployment(name)?, execute);
+        let mut served = served.adding_data_if(key_value::adds_data);
         served.measure = |durable| Usage::of_data(bytes_of(&raft::latest_values(durable)));
         Ok(raft::with_membership(served.status(raft::status)))
     })
 }
 
-async fn execute(
-    node: &Handle<Server>,
-    reads: &Reads,
-    groups: &Groups,
-    session: &mut Session,
-    commands: &[Command],
-) -> Replies {
+impl Batched for Server {
+    type Command = Operation;
+    type Result = Reply;
+    type Error = Failure;
+
+    const LIMITS: Limits = RAFT_LIMITS;
+    const READ_INDEX: Option<Request> = Some(Request::ReadIndex);
+
+    fn bytes(operation: &Operation) -> usize {
+        Operation::batch_bytes(slice::from_ref(operation))
+    }
+
+    fn plan(_: &State<Self>, _: &mut Vec<Operation>) -> Result<Plan, Failure> {
+        Ok(Plan::Write)
+    }
+
+    fn request(jobs: Vec<&mut Vec<Operation>>) -> Request {
+        Request::Command(key_value::joined(jobs, Operation::Group))
+    }
+
+    fn results(reply: Reply) -> Option<(u64, Vec<Reply>)> {
+        key_value::results(reply)
+    }
+}
+
+async fn execute(node: &Sequenced<Server>, commands: &[Command]) -> Replies {
     let get = |command: &Command| match command {
         Command::Key(KeyCommand::Set(..)) => None,
         Command::Key(_) | Command::Call(_) => key_value::operation(command).ok(),
     };
-    let gets: Vec<_> = commands
-        .iter()
-        .map_while(get)
-        .take_while(Operation::is_read)
-        .collect();
-    let call = async |session: &mut Session, operation| {
-        Ok(session.call(node, Request::Command(operation)).await?)
-    };
+    let gets = commands.iter().take(BATCH_COMMANDS_MAX).map_while(get);
+    let gets: Vec<_> = gets.take_while(Operation::is_read).collect();
     if gets.is_empty() {
-        return groups.execute(session, commands, call).await;
+        return key_value::execute(node, commands).await;
     }
-    let settle = async {
-        groups::settle(session, call).await?;
-        raft::settle(node, session, Operation::Batch([].into())).await
-    };
-    let values = match settle.await {
-        Ok(()) => reads.current_values(node).await,
-        Err(failure) => Err(failure),
-    };
-    match values {
+    // The clone shares its memory with the store, so the lookups are left to the port's thread.
+    let values = node.run(Task::Read, |done| match done {
+        Done::Ready(state, _) => state.volatile.raft.store.values.clone(),
+        Done::Executed { .. } => unreachable!("a read is not logged"),
+    });
+    match values.await {
         Ok(values) => read(&values, commands, &gets),
-        Err(failure) => vec![Err(failure); gets.len()],
+        Err(failure) => vec![Err(failure.of_read())],
     }
 }
 
@@ -111,35 +112,5 @@ struct Text<T>(T);
 impl<T: Deref<Target = String>> AsRef<[u8]> for Text<T> {
     fn as_ref(&self) -> &[u8] {
         self.0.as_bytes()
-    }
-}
-
-/// Lets the reads of all connections share requests for a read index. One is under way at a time,
-/// and the reads that arrive meanwhile share the next.
-#[derive(Default)]
-struct Reads {
-    /// The outcome of the request that has not begun yet.
-    next: Mutex<Arc<OnceCell<Result<KeyValues, Failure>>>>,
-    under_way: tokio::sync::Mutex<()>,
-}
-
-impl Reads {
-    /// The store, with every write that was complete when this function was called.
-    async fn current_values(&self, node: &Handle<Server>) -> Result<KeyValues, Failure> {
-        let next = || self.next.lock().expect("nothing panics under this lock");
-        let outcome = Arc::clone(&next());
-        let request = async || {
-            let _turn = self.under_way.lock().await;
-            // A read that arrives from now on may follow a write that this request does not see.
-            *next() = Arc::default();
-            node.call(Request::ReadIndex).await?;
-            let values = node.inspect(|state, _| state.volatile.raft.store.values.clone());
-            Ok(values.await?)
-        };
-        outcome
-            .get_or_init(request)
-            .await
-            .clone()
-            .map_err(Failure::of_read)
     }
 }

@@ -1,25 +1,28 @@
 //! Executes the commands of one client in their order.
 //!
-//! A connection has one request in flight, which is a batch of its next commands if the protocol
-//! takes batches. So no command can overtake another, whatever becomes of the leader.
+//! A [`Pipeline`] decides what becomes of each command. This file tells it what has happened on the
+//! socket and at the node, and carries out its decisions.
 
 use std::io;
 use std::mem::take;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use quorate_sequencer::{Ending, Fault, Next, Pipeline, Stage, Wording};
+use quorate_udp::CallError;
 use tokio::task;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::context::{Action, Context};
 use super::output::Reply;
-use super::socket::{ALL_UNREAD_BYTES_MAX, Arrival, LONG_READ_BYTES, SHORT_BYTES, Socket};
+use super::socket::{ALL_UNREAD_BYTES_MAX, Arrival, Socket};
 use super::{Shared, count};
 use crate::failure::Failure;
 use crate::node::OperatorCommand;
-use crate::pipeline::{Command, Replies, Session};
+use crate::pipeline::{BATCH_COMMANDS_MAX, Command, Replies};
 use crate::resp::BadRequest;
 use crate::service::{KeyCommand, KeyReply};
 
@@ -30,16 +33,23 @@ const COMMAND_BYTES: usize = 4 << 10;
 /// The time after a request's timeout for which the node may report the outcome. A node whose disk
 /// hangs reports none.
 const GRACE: Duration = Duration::from_millis(200);
-/// The silence that ends a pipeline in which a command has an unknown outcome.
+/// The silence that ends a pipeline in which a command has failed.
 const PIPELINE_PAUSE: Duration = Duration::from_millis(50);
 /// The longest time for which a failure is held back while its pipeline goes on.
 const HOLD_MAX: Duration = Duration::from_millis(250);
+/// The bytes of replies to requests such as `PING` that may exceed a full output. They cannot be
+/// refused, and stand between commands that can.
+const SPARE_BYTES: usize = 64 << 10;
 
 struct Connection {
     shared: Rc<Shared>,
     socket: Socket,
     context: Context,
-    session: Session,
+    pipeline: Pipeline,
+    /// The failure whose reply is held back.
+    held: Option<Failure>,
+    /// What is left of [`SPARE_BYTES`].
+    spare_bytes: usize,
     /// The next commands of the protocol, which precede all that is still in the socket.
     commands: Vec<Command>,
 }
@@ -58,12 +68,13 @@ impl From<io::Error> for End {
 }
 
 pub(super) async fn serve(shared: Rc<Shared>, socket: Socket, id: i64) {
-    let session = shared.idle_sessions.borrow_mut().pop().unwrap_or_default();
     let mut connection = Connection {
         context: Context::new(id, &shared.port),
         shared: Rc::clone(&shared),
         socket,
-        session,
+        pipeline: shared.port.node.running.pipeline(),
+        held: None,
+        spare_bytes: SPARE_BYTES,
         commands: Vec::new(),
     };
     let end = loop {
@@ -71,10 +82,8 @@ pub(super) async fn serve(shared: Rc<Shared>, socket: Socket, id: i64) {
             break end;
         }
     };
-    if !connection.session.is_in_doubt() {
-        shared.idle_sessions.borrow_mut().push(connection.session);
-    }
     if let End::Orderly = end {
+        connection.stop_holding(Ending::Pause);
         let _ = connection.socket.close().await;
     }
 }
@@ -84,18 +93,23 @@ impl Connection {
     async fn take_turn(&mut self) -> Result<(), End> {
         // A client whose commands need no waiting must not keep the others from their turns.
         task::consume_budget().await;
-        self.socket.make_room().await?;
+        if self.pipeline.next() == Next::Refuse {
+            return self.refuse_pipeline().await;
+        }
+        let mut is_blocked = self.socket.is_client_blocked();
+        self.socket.recount(self.command_bytes());
+        if self.socket.make_room(self.may_refuse()).await? {
+            self.spare_bytes = SPARE_BYTES;
+        } else {
+            is_blocked = true;
+        }
         if self.commands.is_empty() {
             self.socket.release_long_buffer();
             match self.socket.await_request(WAIT_MAX).await? {
                 Arrival::Request => {}
                 Arrival::NoRoom => {
-                    // The reply comes last, or the client's next command would arrive in time to
-                    // pass for a part of this pipeline.
-                    let skipped = self.skip_request().await;
-                    self.answer(Err(overloaded()));
-                    skipped?;
-                    return self.refuse_pipeline(false).await;
+                    self.fail(Fault::Refused, overloaded());
+                    return self.skip_request().await;
                 }
                 Arrival::End => return Err(End::Orderly),
             }
@@ -104,30 +118,40 @@ impl Connection {
         if self.commands.is_empty() {
             return self.handle_other().await;
         }
-        let replies = self.execute().await?;
-        let is_unknown = replies
-            .iter()
-            .any(|reply| matches!(reply, Err(Failure::Unknown(_))));
-        let is_refused = replies
-            .iter()
-            .any(|reply| matches!(reply, Err(Failure::Refused(_))));
+        let replies = if is_blocked {
+            let reason = "the pipeline is too long: send it in parts, or read replies meanwhile";
+            vec![Err(Failure::Refused(reason.into()))]
+        } else {
+            self.execute().await?
+        };
         self.commands.drain(..replies.len());
-        replies.into_iter().for_each(|reply| self.answer(reply));
-        if is_unknown || is_refused {
-            self.refuse_pipeline(is_unknown).await?;
+        let fault = fault_in(&replies);
+        for reply in replies {
+            match (reply, fault) {
+                (Err(failure), Some(fault)) if is_fault(&failure) => self.fail(fault, failure),
+                (reply, _) => self.answer(reply),
+            }
         }
         Ok(())
     }
 
+    fn command_bytes(&self) -> usize {
+        self.commands.iter().map(Command::bytes).sum()
+    }
+
+    fn may_refuse(&self) -> bool {
+        self.context.is_authenticated && self.spare_bytes > 0
+    }
+
     /// Takes the commands that have arrived, up to a batch or to a request of another kind.
     fn gather_commands(&mut self) {
-        let commands_max = self.shared.port.node.running.commands_max();
-        let bytes_max = if self.socket.has_long_buffer() {
-            LONG_READ_BYTES
-        } else {
-            SHORT_BYTES
+        let commands_max = match self.pipeline.next() {
+            Next::Execute(count) => count,
+            Next::Settle => 1,
+            Next::Refuse => BATCH_COMMANDS_MAX,
         };
-        let mut bytes: usize = self.commands.iter().map(Command::bytes).sum();
+        let bytes_max = self.socket.batch_bytes_max();
+        let mut bytes = self.command_bytes();
         while self.commands.len() < commands_max
             && let Ok(Some(request)) = self.socket.request()
             && (self.commands.is_empty() || bytes + request.length <= bytes_max)
@@ -143,11 +167,9 @@ impl Connection {
     async fn execute(&mut self) -> io::Result<Replies> {
         let shared = Rc::clone(&self.shared);
         let patience = WAIT_MAX.saturating_sub(take(&mut self.socket.waited));
-        let bytes = self
-            .commands
-            .iter()
-            .map(|command| COMMAND_BYTES + command.bytes());
-        let admission = timeout(patience, shared.admission.admit(bytes.sum()));
+        let bytes = COMMAND_BYTES * self.commands.len().min(BATCH_COMMANDS_MAX);
+        let admission = shared.admission.admit(bytes + self.command_bytes());
+        let admission = timeout(patience, admission);
         let ticket = self.socket.during(pin!(admission)).await?.ok();
         // Only the reply to `CALL` can be a long copy, for which there must be memory.
         let has_room = shared.unsent_bytes.get() < ALL_UNREAD_BYTES_MAX
@@ -162,22 +184,37 @@ impl Connection {
 
         let node = &shared.port.node;
         let time = Duration::from_millis(node.config.call_timeout_ms.into()) + GRACE;
-        let execution = timeout(
-            time,
-            node.running.execute(&mut self.session, &self.commands),
-        );
-        let mut execution = pin!(execution);
-        let outcome = match self.socket.during(execution.as_mut()).await {
-            Ok(outcome) => outcome,
-            Err(error) => {
-                // The node still works on the request, so that keeps its ticket.
-                let _ = execution.await;
-                return Err(error);
+        let (pipeline, commands) = (&mut self.pipeline, &self.commands);
+        let mut offered = 0;
+        let outcome = {
+            let mut execution = pin!(timeout(time, async {
+                if pipeline.next() == Next::Settle {
+                    node.running.settle().await?;
+                    pipeline.on_settled();
+                }
+                if let Next::Execute(count) = pipeline.next() {
+                    offered = count.min(commands.len());
+                }
+                let replies = node.running.execute(&commands[..offered]).await;
+                pipeline.on_executed(offered, replies.len());
+                Ok(replies)
+            }));
+            match self.socket.during(execution.as_mut()).await {
+                Ok(outcome) => outcome,
+                Err(error) => {
+                    // The node still works on the request, so that keeps its ticket.
+                    let _ = execution.await;
+                    return Err(error);
+                }
             }
         };
-        let late = || vec![Err(quorate_udp::CallError::Unknown.into()); self.commands.len()];
-        let replies = self.commands.iter().zip(outcome.unwrap_or_else(|_| late()));
-        let replies: Replies = replies
+        let replies = match outcome {
+            Ok(Ok(replies)) => replies,
+            Ok(Err(unsettled)) => vec![Err(unsettled)],
+            Err(_) if offered == 0 => vec![Err(CallError::Refused.into())],
+            Err(_) => vec![Err(CallError::Unknown.into()); offered],
+        };
+        let replies: Replies = (self.commands.iter().zip(replies))
             .map(|(command, reply)| match command {
                 Command::Key(KeyCommand::Get(_)) => reply.map_err(Failure::of_read),
                 Command::Key(_) | Command::Call(_) => reply,
@@ -191,45 +228,82 @@ impl Connection {
         Ok(replies)
     }
 
-    /// Refuses the rest of a pipeline in which a command has failed for want of capacity or of a
-    /// quorum. Each further command would take as long to fail, or might overtake one whose outcome
-    /// is unknown. Nothing is sent meanwhile, so whatever arrives belongs to that pipeline.
-    async fn refuse_pipeline(&mut self, is_unknown: bool) -> Result<(), End> {
-        let pause = if is_unknown {
-            PIPELINE_PAUSE
+    /// Answers a command that has failed for want of capacity or of a quorum.
+    fn fail(&mut self, fault: Fault, failure: Failure) {
+        if self.pipeline.on_fault(fault) {
+            self.socket.output.hold();
+            self.held = Some(failure);
         } else {
-            Duration::ZERO
+            self.answer(Err(failure));
+        }
+    }
+
+    fn stop_holding(&mut self, ending: Ending) {
+        let failure = match (self.pipeline.on_ending(ending), self.held.take()) {
+            (Some(Wording::Unknown), Some(Failure::Refused(reason))) => Failure::Unknown(format!(
+                "this command had no effect, but later ones of its pipeline may have: {reason}"
+            )),
+            (_, Some(failure)) => failure,
+            (_, None) => return,
         };
-        let deadline = Instant::now() + HOLD_MAX;
-        while !self.socket.is_output_full() {
+        let reply = Reply::Failure(failure);
+        self.count(&reply);
+        self.socket.output.release(reply, self.context.version);
+    }
+
+    /// Refuses commands for as long as the [`Pipeline`] says so.
+    async fn refuse_pipeline(&mut self) -> Result<(), End> {
+        let began = Instant::now();
+        let timeout_ms = self.shared.port.node.config.client_timeout_ms;
+        while self.pipeline.next() == Next::Refuse {
+            task::consume_budget().await;
             self.gather_commands();
             if !self.commands.is_empty() {
-                for _ in take(&mut self.commands) {
-                    let reason = "an earlier command of the pipeline has failed";
-                    self.answer(Err(Failure::Refused(reason.into())));
+                let count = take(&mut self.commands).len();
+                let counters = &self.shared.port.counters;
+                for counter in [&counters.commands, &counters.failed_commands] {
+                    counter.fetch_add(count as u64, Ordering::Relaxed);
                 }
+                let is_full = self.socket.is_output_full();
+                self.socket.output.push_refusals(count, is_full);
             } else if self.socket.request() != Ok(None) {
+                if self.socket.is_output_full() && !self.may_refuse() {
+                    self.stop_holding(Ending::NoPause);
+                    self.socket.make_room(false).await?;
+                }
                 self.handle_other().await?;
-            } else if deadline <= Instant::now() {
-                break;
+            } else if self.pipeline.stage == Stage::Draining {
+                self.pipeline.on_drained();
             } else {
-                match timeout_at(deadline, self.socket.read_unless_paused(pause)).await {
-                    Ok(Ok(false)) => return Ok(()),
-                    Ok(outcome) => _ = outcome?,
-                    Err(_) => break,
+                let is_holding = self.held.is_some();
+                let patience = Duration::from_millis(timeout_ms.into());
+                let deadline = began + if is_holding { HOLD_MAX } else { patience };
+                let reading = timeout_at(deadline, self.socket.read_unless_paused(PIPELINE_PAUSE));
+                match reading.await.ok().transpose()? {
+                    Some(false) => self.stop_holding(Ending::Pause),
+                    Some(true) if Instant::now() < deadline => {}
+                    _ if is_holding => self.stop_holding(Ending::NoPause),
+                    // A client that never pauses would be refused for ever.
+                    _ => return Err(End::Orderly),
                 }
             }
-        }
-        // The pipeline has no end. Only a session keeps its next commands behind the unknown one.
-        let has_session = self.shared.port.node.running.commands_max() > 1;
-        if is_unknown && !has_session {
-            return Err(End::Orderly);
         }
         Ok(())
     }
 
     /// Handles the next request, which is no command of the protocol.
     async fn handle_other(&mut self) -> Result<(), End> {
+        let unsent = self
+            .socket
+            .is_output_full()
+            .then(|| self.socket.output.len());
+        let outcome = self.answer_other().await;
+        let excess = unsent.map_or(0, |unsent| self.socket.output.len().saturating_sub(unsent));
+        self.spare_bytes = self.spare_bytes.saturating_sub(excess);
+        outcome
+    }
+
+    async fn answer_other(&mut self) -> Result<(), End> {
         let action = match self.socket.request() {
             Ok(None) => Action::Ignore,
             Ok(Some(request)) => {
@@ -281,6 +355,11 @@ impl Connection {
     }
 
     fn send(&mut self, reply: Reply) {
+        self.count(&reply);
+        self.socket.output.push(reply, self.context.version);
+    }
+
+    fn count(&self, reply: &Reply) {
         let counters = &self.shared.port.counters;
         count(&counters.commands);
         if matches!(reply, Reply::Failure(Failure::Unknown(_))) {
@@ -288,8 +367,24 @@ impl Connection {
         } else if reply.is_error() {
             count(&counters.failed_commands);
         }
-        self.socket.output.push(reply, self.context.version);
     }
+}
+
+fn is_fault(failure: &Failure) -> bool {
+    matches!(failure, Failure::Refused(_) | Failure::Unknown(_))
+}
+
+/// Sums up the replies of a job from the first one on that is refused or unknown.
+fn fault_in(replies: &Replies) -> Option<Fault> {
+    let first = replies
+        .iter()
+        .position(|reply| reply.as_ref().is_err_and(is_fault))?;
+    let fault = |reply: &Result<_, _>| match reply {
+        Err(Failure::Refused(_)) => Fault::Refused,
+        Err(Failure::Unknown(_)) => Fault::Unknown,
+        Ok(_) | Err(Failure::Invalid(_) | Failure::Failed(_)) => Fault::Skipped,
+    };
+    replies[first..].iter().map(fault).max()
 }
 
 fn overloaded() -> Failure {

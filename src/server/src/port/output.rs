@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::io::Write as _;
 use std::mem::take;
 use std::rc::Rc;
+use std::sync::LazyLock;
 
 use bytes::{Buf as _, Bytes};
 use redis_protocol::resp2::types::BorrowedFrame;
@@ -15,6 +16,10 @@ use crate::service::KeyReply;
 
 /// The size at which short replies make a chunk.
 const CHUNK_BYTES: usize = 32 << 10;
+/// The reply to the commands that follow a failed one.
+const REFUSAL: &str = "-TRYAGAIN an earlier command of the pipeline has failed\r\n";
+/// A chunk's worth of them.
+static REFUSALS: LazyLock<String> = LazyLock::new(|| REFUSAL.repeat(CHUNK_BYTES / REFUSAL.len()));
 
 /// A reply to any command.
 pub(super) enum Reply {
@@ -61,11 +66,21 @@ pub(super) enum Version {
 
 pub(super) struct Output {
     shared: Rc<Shared>,
-    /// Each chunk with the memory that it takes.
-    chunks: VecDeque<(Bytes, usize)>,
+    chunks: VecDeque<Chunk>,
+    /// The unsent bytes of the chunks that are [`Chunk::Replies`].
     chunk_bytes: usize,
     /// The replies that follow the chunks.
     tail: Vec<u8>,
+    /// While a reply is held back, the number of chunks before it. Only those may be sent.
+    held_at: Option<usize>,
+}
+
+enum Chunk {
+    /// Replies, with the memory that they take.
+    Replies(Bytes, usize),
+    /// The last so many bytes of a run of [`REFUSAL`]s. A run of any length takes no memory, so a
+    /// client that reads nothing can still be refused.
+    Refusals(usize),
 }
 
 impl Output {
@@ -75,15 +90,49 @@ impl Output {
             chunks: VecDeque::new(),
             chunk_bytes: 0,
             tail: Vec::new(),
+            held_at: None,
         }
     }
 
+    /// The unsent bytes, without the runs of refusals.
     pub(super) fn len(&self) -> usize {
         self.chunk_bytes + self.tail.len()
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.len() == 0
+        self.chunks.is_empty() && self.tail.is_empty()
+    }
+
+    /// Leaves a gap for the next reply. Nothing after it is sent until it is
+    /// [released](Output::release).
+    pub(super) fn hold(&mut self) {
+        self.end_chunk();
+        self.held_at = Some(self.chunks.len());
+    }
+
+    pub(super) fn release(&mut self, reply: Reply, version: Version) {
+        self.end_chunk();
+        let gap = self.held_at.take().unwrap_or(self.chunks.len());
+        let mut later = self.chunks.split_off(gap);
+        self.push(reply, version);
+        self.end_chunk();
+        self.chunks.append(&mut later);
+    }
+
+    /// Refuses `count` commands because an earlier one has failed. `as_run` takes no memory for
+    /// them, apart from a chunk that [`Output::len`] does not count.
+    pub(super) fn push_refusals(&mut self, count: usize, as_run: bool) {
+        if !as_run {
+            self.tail.extend(REFUSAL.repeat(count).as_bytes());
+            return self.end_chunk_if_full();
+        }
+        self.end_chunk();
+        let bytes = count * REFUSAL.len();
+        let is_at_gap = self.held_at == Some(self.chunks.len());
+        match self.chunks.back_mut() {
+            Some(Chunk::Refusals(run)) if !is_at_gap => *run += bytes,
+            _ => self.chunks.push_back(Chunk::Refusals(bytes)),
+        }
     }
 
     pub(super) fn push(&mut self, reply: Reply, version: Version) {
@@ -117,29 +166,52 @@ impl Output {
             }
             (Reply::EmptyList, _) => self.write_length('*', 0),
         }
-        if self.tail.len() >= CHUNK_BYTES {
-            self.end_chunk();
-        }
+        self.end_chunk_if_full();
     }
 
     /// The bytes to send next.
     pub(super) fn front(&mut self) -> &[u8] {
+        if self.held_at == Some(0) {
+            return &[];
+        }
         if self.chunks.is_empty() {
             self.end_chunk();
         }
-        self.chunks.front().map_or(&[], |(chunk, _)| chunk)
+        match self.chunks.front() {
+            None => &[],
+            Some(Chunk::Replies(bytes, _)) => bytes,
+            Some(Chunk::Refusals(run)) => {
+                let length = (run - 1) % REFUSALS.len() + 1;
+                &REFUSALS.as_bytes()[REFUSALS.len() - length..]
+            }
+        }
     }
 
     /// Drops the first bytes of [`Output::front`]. Returns true if those were all.
     pub(super) fn advance(&mut self, length: usize) -> bool {
-        self.chunk_bytes -= length;
-        let (chunk, _) = &mut self.chunks[0];
-        chunk.advance(length);
-        let is_sent = chunk.is_empty();
-        if is_sent {
+        let is_whole = length == self.front().len();
+        let left = match &mut self.chunks[0] {
+            Chunk::Replies(bytes, _) => {
+                self.chunk_bytes -= length;
+                bytes.advance(length);
+                bytes.len()
+            }
+            Chunk::Refusals(run) => {
+                *run -= length;
+                *run
+            }
+        };
+        if left == 0 {
             self.pop_chunk();
+            self.held_at = self.held_at.map(|before| before - 1);
         }
-        is_sent
+        is_whole
+    }
+
+    fn end_chunk_if_full(&mut self) {
+        if self.tail.len() >= CHUNK_BYTES {
+            self.end_chunk();
+        }
     }
 
     fn write(&mut self, frame: &BorrowedFrame<'_>) {
@@ -161,11 +233,11 @@ impl Output {
     fn push_chunk(&mut self, chunk: Bytes, memory: usize) {
         self.shared.unsent_bytes.update(|bytes| bytes + memory);
         self.chunk_bytes += chunk.len();
-        self.chunks.push_back((chunk, memory));
+        self.chunks.push_back(Chunk::Replies(chunk, memory));
     }
 
     fn pop_chunk(&mut self) {
-        if let Some((_, memory)) = self.chunks.pop_front() {
+        if let Some(Chunk::Replies(_, memory)) = self.chunks.pop_front() {
             self.shared.unsent_bytes.update(|bytes| bytes - memory);
         }
     }

@@ -27,17 +27,27 @@ const REQUEST_BYTES_MAX: usize = 2 << 20;
 /// The same, before the client has authenticated.
 const GREETING_BYTES_MAX: usize = 4 << 10;
 /// The input, and the output, that any connection may hold.
-pub(super) const SHORT_BYTES: usize = 32 << 10;
+const SHORT_BYTES: usize = 32 << 10;
 /// The number of connections that may hold more input. Further long requests wait in their sockets.
 pub(super) const LONG_BUFFERS_MAX: usize = 32;
 /// The size of one read into a long buffer.
-pub(super) const LONG_READ_BYTES: usize = 256 << 10;
+const LONG_READ_BYTES: usize = 256 << 10;
 /// The unsent replies of one connection at which it executes no more commands.
 const UNREAD_BYTES_MAX: usize = 64 << 20;
 /// The same for all connections together.
 pub(super) const ALL_UNREAD_BYTES_MAX: usize = 128 << 20;
-/// The time to take a reply, for a client that has reached such a limit and still sends. It
-/// probably reads nothing until it has sent all, and so would wait for ever.
+/// The *backlog* of one connection: the input that it reads ahead while its commands run.
+const BACKLOG_BYTES_MAX: usize = 32 << 20;
+/// The same for all connections together.
+const ALL_BACKLOG_BYTES_MAX: usize = 64 << 20;
+/// A client counts as blocked if its backlog is full, and less than this was read from it in this
+/// time. Linux wakes a sender only when a third of its buffer of up to 4 MiB is free, and client
+/// libraries send their whole pipeline again once a send has blocked for 5 s.
+const UNBLOCKING_BYTES: usize = 2 << 20;
+const BLOCKED_TIME: Duration = Duration::from_secs(2);
+/// The time to take a reply, for a client that has reached the limit on its replies, and still
+/// sends requests that cannot be refused. It probably reads nothing until it has sent all, and so
+/// would wait for ever.
 const DEADLOCK_TIMEOUT: Duration = Duration::from_secs(1);
 /// The silence after which TCP asks whether a client is still there.
 const KEEPALIVE: Duration = Duration::from_secs(60);
@@ -50,6 +60,11 @@ pub(super) struct Socket {
     input: Vec<u8>,
     used: usize,
     long_buffer: Option<OwnedSemaphorePermit>,
+    /// The bytes of the input, and of the commands that were made of it and have yet to run.
+    backlog: usize,
+    /// The time since which the backlog has been full, and the bytes that were read since.
+    full_since: Option<Instant>,
+    read_while_full: usize,
     /// The time for which the next request has waited for a long buffer.
     pub(super) waited: Duration,
     last_read: Instant,
@@ -75,7 +90,7 @@ pub(super) enum Arrival {
 /// The result of [`Socket::transfer`].
 #[derive(PartialEq, Eq)]
 enum Progress {
-    Read,
+    Read(usize),
     SentChunk,
     SentPart,
 }
@@ -97,6 +112,9 @@ impl Socket {
             input: Vec::new(),
             used: 0,
             long_buffer: None,
+            backlog: 0,
+            full_since: None,
+            read_while_full: 0,
             waited: Duration::ZERO,
             last_read: now,
             has_ended: false,
@@ -127,17 +145,57 @@ impl Socket {
         self.used += length;
     }
 
-    pub(super) fn has_long_buffer(&self) -> bool {
+    fn has_long_buffer(&self) -> bool {
         self.long_buffer.is_some()
     }
 
-    /// Lets another connection have the long buffer, unless this one still needs it.
+    /// The limit on the bytes of the commands that the connection takes from its input at once.
+    pub(super) fn batch_bytes_max(&self) -> usize {
+        if self.has_long_buffer() || self.shared.backlog_bytes.get() < ALL_BACKLOG_BYTES_MAX {
+            LONG_READ_BYTES
+        } else {
+            SHORT_BYTES
+        }
+    }
+
+    /// Counts the backlog again, of which the connection's commands now take `command_bytes`.
+    pub(super) fn recount(&mut self, command_bytes: usize) {
+        self.set_backlog(self.input_bytes() + command_bytes);
+    }
+
+    fn set_backlog(&mut self, bytes: usize) {
+        let [old, new] = [self.backlog, bytes].map(|bytes| bytes.saturating_sub(SHORT_BYTES));
+        self.shared.backlog_bytes.update(|all| all - old + new);
+        self.backlog = bytes;
+    }
+
+    /// Frees the memory of a long input that is gone. Lets another connection have the long buffer,
+    /// unless this one needs it for input that does not fit the limit on all backlogs.
     pub(super) fn release_long_buffer(&mut self) {
-        if self.has_long_buffer() && self.input_bytes() < SHORT_BYTES {
+        let is_short = self.input_bytes() < SHORT_BYTES;
+        if is_short || self.shared.backlog_bytes.get() < ALL_BACKLOG_BYTES_MAX {
             self.long_buffer = None;
+        }
+        if self.input.capacity() > 4 * (self.input_bytes() + SHORT_BYTES)
+            && (is_short || self.used > LONG_READ_BYTES)
+        {
             self.input = self.input[self.used..].to_vec();
             self.used = 0;
         }
+    }
+
+    /// The time from which the client counts as blocked, unless more is read from it by then.
+    fn blocked_at(&mut self) -> Option<Instant> {
+        let is_full = self.room_ahead() == 0 && !self.has_ended;
+        if !is_full || self.read_while_full >= UNBLOCKING_BYTES {
+            (self.full_since, self.read_while_full) = (None, 0);
+        }
+        is_full.then(|| *self.full_since.get_or_insert_with(Instant::now) + BLOCKED_TIME)
+    }
+
+    /// True if the client has been unable to send for so long that it may soon start over.
+    pub(super) fn is_client_blocked(&mut self) -> bool {
+        self.blocked_at().is_some_and(|at| at <= Instant::now())
     }
 
     /// Waits for the next request, and for at most `patience` for the memory to hold it. An idle
@@ -179,6 +237,7 @@ impl Socket {
         let mut skipped = Skipped::default();
         while let Ok(length) = skipped.take(&self.input[self.used..]) {
             self.consume(length);
+            self.recount(0);
             self.release_long_buffer();
             if skipped.is_complete() || self.has_ended || deadline <= Instant::now() {
                 break;
@@ -188,9 +247,10 @@ impl Socket {
         Ok(skipped.is_complete())
     }
 
-    /// Reads more input, and sends nothing. Returns false if the client has sent only whole
+    /// Reads more input, or sends replies. Returns false if the client has sent only whole
     /// requests, and then nothing for the time of `pause`.
     pub(super) async fn read_unless_paused(&mut self, pause: Duration) -> io::Result<bool> {
+        self.recount(0);
         self.release_long_buffer();
         if self.has_ended {
             return Ok(false);
@@ -206,7 +266,7 @@ impl Socket {
         let room = self.room_for_request();
         select! {
             biased;
-            progress = self.transfer(room, false) => progress.map(|_| true),
+            progress = self.transfer(room) => progress.map(|_| true),
             () = sleep_until(paused_at), if is_between_requests => Ok(false),
         }
     }
@@ -223,22 +283,37 @@ impl Socket {
             }
     }
 
-    /// Sends replies until the output is not [full](Self::is_output_full).
-    pub(super) async fn make_room(&mut self) -> io::Result<()> {
-        // The deadline is for each chunk. One for each write would let a client take a byte at a
-        // time.
+    /// Sends replies until the output is not [full](Self::is_output_full). If the caller
+    /// `may_refuse` requests, it returns false once [the client is
+    /// blocked](Self::is_client_blocked).
+    pub(super) async fn make_room(&mut self, may_refuse: bool) -> io::Result<bool> {
+        // The deadline is for each chunk, sent or read. One for each write would let a client take
+        // a byte at a time.
         let mut since = None;
+        let mut read_bytes = 0;
         while self.is_output_full() {
+            if may_refuse && self.is_client_blocked() {
+                return Ok(false);
+            }
             let room = self.room_ahead();
             let mut deadline = *since.get_or_insert_with(Instant::now) + self.timeout;
-            if room == 0 && self.output.len() >= UNREAD_BYTES_MAX {
+            if !may_refuse && room == 0 && self.output.len() >= UNREAD_BYTES_MAX {
                 deadline = deadline.min(Instant::now() + DEADLOCK_TIMEOUT);
             }
-            if self.transfer_by(Some(deadline), room).await? == Progress::SentChunk {
-                since = None;
+            let blocked_at = self.blocked_at().filter(|_| may_refuse);
+            let blocked = sleep_until(blocked_at.unwrap_or(deadline));
+            let progress = select! {
+                progress = self.transfer_by(Some(deadline), room) => progress?,
+                () = blocked, if blocked_at.is_some() => continue,
+            };
+            if let Progress::Read(bytes) = progress {
+                read_bytes += bytes;
+            }
+            if progress == Progress::SentChunk || read_bytes >= SHORT_BYTES {
+                (since, read_bytes) = (None, 0);
             }
         }
-        Ok(())
+        Ok(true)
     }
 
     /// Moves bytes until `work` is done. An error frees the connection's place at once, and `work`
@@ -252,7 +327,7 @@ impl Socket {
             let progress = select! {
                 biased;
                 outcome = &mut work => return Ok(outcome),
-                progress = self.transfer(room, true) => progress,
+                progress = self.transfer(room) => progress,
             };
             if let Err(error) = progress {
                 self.open = None;
@@ -269,6 +344,7 @@ impl Socket {
         let mut is_shut = false;
         while !(self.has_ended && self.output.is_empty()) {
             self.used = self.input.len();
+            self.recount(0);
             self.release_long_buffer();
             if self.output.is_empty()
                 && !is_shut
@@ -290,7 +366,13 @@ impl Socket {
 
     /// The number of bytes to read while there is still work to do.
     fn room_ahead(&self) -> usize {
-        SHORT_BYTES.saturating_sub(self.input_bytes())
+        let has_room = self.stranger_deadline.is_none()
+            && self.backlog < BACKLOG_BYTES_MAX
+            && self.shared.backlog_bytes.get() < ALL_BACKLOG_BYTES_MAX;
+        match SHORT_BYTES.saturating_sub(self.input_bytes()) {
+            0 if has_room => self.input_bytes().min(LONG_READ_BYTES),
+            room => room,
+        }
     }
 
     /// The number of bytes to read while the next request is incomplete. If other connections wait
@@ -312,7 +394,7 @@ impl Socket {
         room: usize,
     ) -> io::Result<Progress> {
         let Some(deadline) = deadline.into_iter().chain(self.stranger_deadline).min() else {
-            return self.transfer(room, true).await;
+            return self.transfer(room).await;
         };
         // `timeout_at` alone never ends a client whose next bytes are always there.
         if self
@@ -321,16 +403,19 @@ impl Socket {
         {
             return Err(ErrorKind::TimedOut.into());
         }
-        timeout_at(deadline, self.transfer(room, true)).await?
+        timeout_at(deadline, self.transfer(room)).await?
     }
 
-    /// Sends some replies if it `may_send`, or reads at most `room` bytes. If the future is
-    /// dropped, it has done neither.
-    async fn transfer(&mut self, room: usize, may_send: bool) -> io::Result<Progress> {
+    /// Sends some replies, or reads at most `room` bytes. If the future is dropped, it has done
+    /// neither.
+    async fn transfer(&mut self, room: usize) -> io::Result<Progress> {
         let may_read = room > 0 && !self.has_ended;
         if may_read {
-            self.input.drain(..self.used);
-            self.used = 0;
+            // A long backlog is moved only now and then.
+            if self.used >= self.input.len() / 8 {
+                self.input.drain(..self.used);
+                self.used = 0;
+            }
             self.input.reserve(room);
         }
         let (stream, _) = self.open.as_mut().ok_or(ErrorKind::NotConnected)?;
@@ -339,16 +424,19 @@ impl Socket {
         let output = self.output.front();
         select! {
             biased;
-            sent = writer.write(output), if may_send && !output.is_empty() => {
+            sent = writer.write(output), if !output.is_empty() => {
                 let is_whole = self.output.advance(sent?);
                 Ok(if is_whole { Progress::SentChunk } else { Progress::SentPart })
             }
             read = reader.read_buf(&mut input), if may_read => {
-                if read? == 0 {
+                let bytes = read?;
+                if bytes == 0 {
                     self.end_input();
                 }
+                self.set_backlog(self.backlog + bytes);
+                self.read_while_full = self.read_while_full.saturating_add(bytes);
                 self.last_read = Instant::now();
-                Ok(Progress::Read)
+                Ok(Progress::Read(bytes))
             }
             // Only a reply would show whether such a client still reads, and that may take seconds.
             () = self.shared.eviction.notified(), if self.has_ended => {
@@ -369,6 +457,7 @@ impl Socket {
 
 impl Drop for Socket {
     fn drop(&mut self) {
+        self.set_backlog(0);
         self.end_input();
     }
 }

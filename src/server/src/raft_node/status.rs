@@ -1,6 +1,6 @@
 //! The status of a node of Raft, and the watch on its changes.
 
-use std::io;
+use std::{fmt, io};
 
 use quorate_machine::{NodeId, NodeSet, State};
 use quorate_protocols::consensus::raft::server::Server;
@@ -25,6 +25,56 @@ pub struct Status {
     pub voters: NodeSet,
     /// The members that get the log without a vote.
     pub learners: NodeSet,
+    /// At a leader, how far the log of each other member has come. At any other node it is empty.
+    pub followers: Followers,
+    /// True once the node has applied its own removal. Only a leader is sure to get that far.
+    pub is_removed: bool,
+}
+
+/// For each follower of a leader, voter or learner, the index of the last entry that it is known to
+/// have stored. That is 0 until it has answered this leader.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Followers {
+    nodes: NodeSet,
+    /// By the ids of the nodes.
+    stored: [u64; 64],
+}
+
+fn slot(node: NodeId) -> usize {
+    usize::try_from(node.0).expect("an id is below 64")
+}
+
+impl Followers {
+    fn of<A: Application>(role: &raft::Role<A>) -> Self {
+        let mut followers = Self {
+            nodes: NodeSet::EMPTY,
+            stored: [0; 64],
+        };
+        if let raft::Role::Leader(leader) = role {
+            for (node, progress) in &leader.progress {
+                followers.nodes.insert(*node);
+                followers.stored[slot(*node)] = progress.matching.0;
+            }
+        }
+        followers
+    }
+
+    /// The index of one node, if it is a follower.
+    pub fn get(&self, node: NodeId) -> Option<u64> {
+        self.nodes.contains(node).then(|| self.stored[slot(node)])
+    }
+
+    /// Each follower with its index.
+    pub fn iter(&self) -> impl Iterator<Item = (NodeId, u64)> {
+        let with_index = |node: NodeId| (node, self.stored[slot(node)]);
+        self.nodes.iter().map(with_index)
+    }
+}
+
+impl fmt::Debug for Followers {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_map().entries(self.iter()).finish()
+    }
 }
 
 /// The role of a node of Raft.
@@ -52,6 +102,8 @@ impl Status {
             applied: raft.commit.0,
             voters: raft.members.membership.voters,
             learners: raft.members.membership.learners,
+            followers: Followers::of(&raft.role),
+            is_removed: false,
         }
     }
 }
@@ -67,8 +119,19 @@ pub(super) fn watch<A: Application>(
     };
     let first = node.inspect(move |state, _| Status::of(me, state));
     let (sender, receiver) = watch::channel(first.wait().map_err(stopped)?);
+    // A new node applies lists of members that lack it, too.
+    let (mut was_member, mut is_removed) = (false, false);
     let publish = move |state: &State<Server<A>>| {
-        let new = Status::of(me, state);
+        let raft = &state.volatile.raft;
+        if raft.members.index <= raft.commit {
+            let is_member = raft.members.membership.everyone().contains(me);
+            was_member |= is_member;
+            is_removed = was_member && !is_member;
+        }
+        let new = Status {
+            is_removed,
+            ..Status::of(me, state)
+        };
         sender.send_if_modified(|status| std::mem::replace(status, new) != new);
         true
     };

@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use quorate_machine::{Machine, NodeId, NodeSet};
+use quorate_sequencer::Pipeline;
 use quorate_udp::{CallError, Handle, Options, StartError, Statistics, Stop};
 
 use super::{Fields, Served, Task};
 use crate::config::Config;
 use crate::failure::Failure;
 use crate::members::{self, JoinError, Members};
-use crate::pipeline::{Command, KeyCommand, Replies, Session};
+use crate::pipeline::{Command, KeyCommand, Replies};
 use crate::quota::Quota;
 
 /// A [`Served`] of any machine.
@@ -25,10 +26,12 @@ pub(crate) trait Startable: Send + Sync {
 
 /// A running node of any machine.
 pub(crate) trait Running: Send + Sync {
-    /// The number of commands that `execute` can take at once.
-    fn commands_max(&self) -> usize;
+    /// The state of a new connection.
+    fn pipeline(&self) -> Pipeline;
+    /// Makes sure that no earlier command can still take effect.
+    fn settle(&self) -> Task<'_, Result<(), Failure>>;
     /// See [`Served::batched`].
-    fn execute<'a>(&'a self, session: &'a mut Session, commands: &'a [Command]) -> Task<'a>;
+    fn execute<'a>(&'a self, commands: &'a [Command]) -> Task<'a>;
     fn status(&self) -> Result<(Fields, Statistics), CallError>;
     /// The reason why the node is not ready, if there is one.
     fn obstacle(&self) -> Result<Option<String>, CallError>;
@@ -80,7 +83,6 @@ impl<M: Machine> Started<M> {
     /// Executes the first commands if the limits allow them, and otherwise refuses the first.
     async fn execute_near_limits(
         &self,
-        session: &mut Session,
         mut commands: &[Command],
         [of_data, of_reads]: [Option<String>; 2],
     ) -> Result<Replies, Failure> {
@@ -111,7 +113,7 @@ impl<M: Machine> Started<M> {
                 return Err(Failure::Refused(refusal));
             }
         }
-        Ok((self.served.execute)(&self.handle, session, commands).await)
+        Ok((self.served.execute)(&self.handle, commands).await)
     }
 
     fn missing_quorum(&self) -> Result<Option<String>, CallError> {
@@ -131,15 +133,20 @@ impl<M: Machine> Started<M> {
 }
 
 impl<M: Machine> Running for Started<M> {
-    fn commands_max(&self) -> usize {
-        self.served.commands_max
+    fn pipeline(&self) -> Pipeline {
+        Pipeline::new(self.served.commands_max, self.served.settle.is_some())
     }
 
-    fn execute<'a>(&'a self, session: &'a mut Session, commands: &'a [Command]) -> Task<'a> {
+    fn settle(&self) -> Task<'_, Result<(), Failure>> {
+        let settle = self.served.settle.as_ref();
+        settle.expect("a pipeline settles only if it can")(&self.handle)
+    }
+
+    fn execute<'a>(&'a self, commands: &'a [Command]) -> Task<'a> {
         match self.quota.refusals(&self.members) {
-            [None, None] => (self.served.execute)(&self.handle, session, commands),
+            [None, None] => (self.served.execute)(&self.handle, commands),
             refusals => Box::pin(async move {
-                let replies = self.execute_near_limits(session, commands, refusals).await;
+                let replies = self.execute_near_limits(commands, refusals).await;
                 replies.unwrap_or_else(|failure| vec![Err(failure)])
             }),
         }

@@ -254,3 +254,73 @@ fn a_client_may_send_all_before_it_reads_up_to_the_limit_on_unread_replies() {
     assert!((3300..10_000).contains(&sent.count()));
     assert!(stream.read_to_end(&mut Vec::new()).unwrap_or(0) < 64 << 20);
 }
+
+/// Client libraries send a pipeline again if its first reply is `TRYAGAIN`.
+#[test]
+fn a_pipeline_that_is_still_arriving_does_not_begin_with_tryagain() {
+    let mut cluster = Cluster::init(3, "--set timeouts.give_up_ms=150");
+    cluster.edit(0, |config| config.call_timeout_ms = 1000);
+    cluster.edit(0, |config| config.client_timeout_ms = 600_000);
+    cluster.serve(0);
+    let mut connection = Connection::open(&cluster, 0);
+    let second = request("INCR n");
+    let (begun, rest) = second.split_at(9);
+    let input = request("INCR n") + begun;
+    connection.0.get_mut().write_all(input.as_bytes()).unwrap();
+    let first = connection.reply();
+    assert!(first.starts_with("-UNKNOWN"), "{first}");
+
+    (1..3).for_each(|id| cluster.serve(id));
+    eventually("there is a leader", || cluster.request(0, "SET m 0").ok());
+    connection.0.get_mut().write_all(rest.as_bytes()).unwrap();
+    let second = connection.reply();
+    assert!(second == ":1" || is_retryable(&second), "{second}");
+}
+
+/// They also do so if the connection is closed, or if they cannot send.
+#[test]
+fn a_client_that_sends_without_reading_is_neither_blocked_nor_closed() {
+    let mut cluster = Cluster::init(1, "");
+    cluster.edit(0, |config| config.client_timeout_ms = 600_000);
+    cluster.serve(0);
+    let value = "v".repeat(1 << 20);
+    let set = format!("SET long {value}");
+    eventually("a write succeeds", || cluster.request(0, &set).ok());
+    let write = format!("SET other {}", "w".repeat(10_000));
+    for (count, writes, is_whole) in [(1, 1200, true), (2, 12_000, false)] {
+        let mut lines = vec!["INCR n"];
+        lines.extend(["GET long"; 200]);
+        for _ in 0..writes / 100 {
+            lines.extend([&*write; 100].into_iter().chain(["PING"]));
+        }
+        let replies = Connection::open(&cluster, 0).exchange(&lines);
+        assert_eq!(replies[0], format!(":{count}"));
+        for (line, reply) in lines.iter().zip(&replies).skip(1) {
+            let expected = match &line[..3] {
+                "GET" => &value,
+                "SET" => "+OK",
+                _ => "+PONG",
+            };
+            let may_fail = !is_whole && *line != "PING";
+            assert!(
+                reply == expected || may_fail && is_retryable(reply),
+                "{reply:.80}"
+            );
+        }
+        assert_eq!(replies.iter().any(|reply| is_retryable(reply)), !is_whole);
+    }
+}
+
+#[test]
+fn a_long_pipeline_takes_few_entries() {
+    let cluster = Cluster::start(1, "");
+    eventually("a write succeeds", || cluster.request(0, "SET n 0").ok());
+    let replies = Connection::open(&cluster, 0).exchange(&vec!["INCR n"; 60_000]);
+    assert!(
+        (1..)
+            .zip(replies)
+            .all(|(count, reply)| reply == format!(":{count}"))
+    );
+    let entries = cluster.status()[0]["commit"].as_u64().unwrap();
+    assert!(entries < 200, "{entries}");
+}

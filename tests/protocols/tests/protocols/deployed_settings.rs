@@ -33,7 +33,7 @@ const SIZES: &str = "batch_entries_max batch_bytes_max messages_max entries kept
                      pieces_max snapshot_bytes kept_bytes_max command_bytes_max \
                      clients_max pending_max drift_ms \
                      window_bytes_max election_doublings_max snapshot_resend_ms commit_interval \
-                     resend_doublings_max \
+                     resend_doublings_max give_up_ms \
                      interval window batch_requests_max page_bytes_max waiting_max fetch_ms \
                      batch_max block_size radix retries_max bypassed_max \
                      neighbours_max helpers updates_max update_pings suspicion_periods \

@@ -112,6 +112,8 @@ fn raft() {
     let exceptions = &[
         // The clients send every read as a read.
         "Command operation Get",
+        // A group is a batch with another limit. The server's nemesis sends them.
+        "Command operation Group",
         // The simulation wants a reply to each client request. `raft/sizes.rs` tests this refusal.
         "limit command_bytes_max",
     ];
@@ -139,6 +141,7 @@ fn pbft() {
     let exceptions = &[
         // To PBFT a batch is a write like any other. The server's nemesis sends them.
         "operation Batch",
+        "operation Group",
     ];
     assert_system(models::consensus::pbft::SimulatedPbft, limits, exceptions);
 }
@@ -186,6 +189,7 @@ fn database() {
         "Database Suspect",
         // The database refuses it, since its keys have no common log.
         "Database Transact operation Batch",
+        "Database Transact operation Group",
     ];
     let agreed = models::storage::rebalance::SimulatedDatabase;
     let watch = Watch::new(&agreed, limits, exceptions);
@@ -323,7 +327,7 @@ fn the_runs_of_each_other_protocol_make_every_kind_of_call() {
             "strong_store" => assert_calls::<strong_store::Call>(protocol, &[]),
             "epidemics_paper" => assert_calls::<epidemics::Call>(protocol, &[]),
             // The server makes batches only for `raft` and `pbft`.
-            "vsr" => assert_calls::<kv::Operation>(protocol, &["Batch"]),
+            "vsr" => assert_calls::<kv::Operation>(protocol, &["Batch", "Group"]),
             "two_phase_commit" | "paxos_commit" => {
                 assert_calls::<two_phase_commit::Call>(protocol, &[]);
             }

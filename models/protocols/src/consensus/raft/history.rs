@@ -57,7 +57,7 @@ impl History {
         let entries = usize::try_from(commit.0).ok()?;
         let mut store = Store::default();
         for (index, (entry, _)) in (1..).map(Index).zip(self.committed.get(..entries)?) {
-            store.apply(index, &entry.command, clients_max);
+            store.apply(index, entry, clients_max);
         }
         Some(store)
     }

@@ -53,9 +53,9 @@ impl<A: Application> Raft<A> {
             };
             state.volatile.commit = index;
             let reply = match &entry.command {
-                command @ (Command::NoOp | Command::Apply { .. }) => {
+                Command::NoOp | Command::Apply { .. } => {
                     let store = &mut state.volatile.store;
-                    store.apply(index, command, self.clients_max)
+                    store.apply(index, &entry, self.clients_max)
                 }
                 // The client request returns when the change is complete, not during joint
                 // consensus.

@@ -241,7 +241,7 @@ impl<A: Application> Durable<A> {
         while index <= position.index
             && let Some(entry) = self.log.get(index)
         {
-            snapshot.store.apply(index, &entry.command, clients_max);
+            snapshot.store.apply(index, entry, clients_max);
             index = index.next();
         }
         snapshot.members = self.log.members_at(position.index).or(snapshot.members);

@@ -105,11 +105,12 @@ crate::timeouts! {
     /// The timeouts of the client requests that a [`Server`] takes.
     pub struct Timeouts {
         /// The time after which a member first forwards an unanswered client request to the leader
-        /// again. A value below the time of a commit costs only messages.
+        /// again. A value below the time of a commit costs only messages. A command of 32 KiB or
+        /// more waits longer, since it takes longer to cross a link.
         resend_ms = 100,
         /// The time after which a member gives up a client request. It should cover an election and
-        /// a commit.
-        give_up_ms = 2700,
+        /// a commit, and be below the node's own timeout for client requests.
+        give_up_ms = 1800,
         /// The time within which a majority of the new voters must answer the leader, or a change
         /// of the voters is refused. It must exceed a round trip and two flushes.
         poll_ms = 300,
@@ -160,6 +161,11 @@ impl Timer {
 
 /// The delay of [`Timer::Pause`], in milliseconds.
 const PAUSE_MS: u32 = 500;
+/// The size of a command from which the first delay of [`Timer::Resend`] grows in proportion.
+const SLOW_COMMAND_BYTES: usize = 32 << 10;
+/// The size from which a command is forwarded to each leader only once. Only a reliable transport
+/// carries it, and a second copy would delay the first one's commit on a slow link.
+const ONCE_COMMAND_BYTES: usize = 512 << 10;
 
 /// The state that a crash destroys.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -508,10 +514,17 @@ impl<A: Application> Server<A> {
             && let Some((call, is_sent)) = state.volatile.pending.get_mut(&call_id)
         {
             *is_sent = true;
-            out.set_timer(Timer::resend(
-                call_id,
-                doublings.min(self.resend_doublings_max),
-            ));
+            let bytes = if let Call::Command { operation, .. } = call {
+                A::operation_bytes(operation)
+            } else {
+                0
+            };
+            if bytes < ONCE_COMMAND_BYTES || leader == self.raft.me {
+                let for_size = (bytes / SLOW_COMMAND_BYTES).bit_width();
+                let doublings = doublings.max(for_size.try_into().unwrap_or(u8::MAX));
+                let doublings = doublings.min(self.resend_doublings_max);
+                out.set_timer(Timer::resend(call_id, doublings));
+            }
             let call = call.clone();
             if leader == self.raft.me {
                 self.execute(state, leader, call, out);

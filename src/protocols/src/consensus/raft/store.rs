@@ -4,7 +4,7 @@ use alloc::string::String;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Command, Index, KeyPlace, Piece, Pieces, pieces};
+use super::{Command, Entry, Index, KeyPlace, Piece, Pieces, Position, pieces};
 use crate::values::kv::{Digest, Operation, Record, Records, Reply, RequestId, Seen};
 use quorate_machine::{Codec, Map, Value};
 
@@ -71,11 +71,14 @@ pub trait Application: Value + Default {
         }
     }
 
-    /// Learns that the entry at `index` is applied. There is a `reply` if its operation was
-    /// executed, and none for a retry or for an entry without an operation.
-    fn note_applied(&mut self, index: Index, reply: Option<&Self::Reply>) {
-        let _ = (index, reply);
+    /// Like [`Application::execute`], for an application that needs the term or the index of the
+    /// operation's entry.
+    fn execute_at(&mut self, _: Position, operation: &Self::Operation) -> Self::Reply {
+        self.execute(operation)
     }
+
+    /// Learns that an entry was applied without any effect, as a retry or a no-op is.
+    fn note_skipped(&mut self, _: Index) {}
 
     /// Returns false to put off a snapshot, as when it could not be read back. The member then
     /// keeps its log, and asks again after later commits.
@@ -170,41 +173,42 @@ impl<A: Application> Default for Store<A> {
 }
 
 impl<A: Application> Store<A> {
-    /// Applies a committed command. Returns the reply of an operation on the store. Keeps the
+    /// Applies a committed entry. Returns the reply of an operation on the store. Keeps the
     /// sessions of at least `clients_max` clients.
-    pub fn apply(
-        &mut self,
-        index: Index,
-        command: &Command<A>,
-        clients_max: u32,
-    ) -> Option<A::Reply> {
-        match command {
+    pub fn apply(&mut self, index: Index, entry: &Entry<A>, clients_max: u32) -> Option<A::Reply> {
+        let term = entry.term;
+        match &entry.command {
             Command::NoOp | Command::Members(_) => {
-                self.values.note_applied(index, None);
+                self.values.note_skipped(index);
                 None
             }
             Command::Apply {
                 request_id,
                 operation,
-            } => Some(self.apply_once(index, *request_id, operation, clients_max)),
+            } => Some(self.apply_once(
+                Position { term, index },
+                *request_id,
+                operation,
+                clients_max,
+            )),
         }
     }
 
     /// §8: executes an operation, or repeats its reply if it was executed before.
     fn apply_once(
         &mut self,
-        index: Index,
+        position: Position,
         request_id: RequestId,
         operation: &A::Operation,
         clients_max: u32,
     ) -> A::Reply {
+        let index = position.index;
         let digest = A::digest(operation);
         if let Some(reply) = self.reply_if_known(request_id, operation, || digest, index.0) {
-            self.values.note_applied(index, None);
+            self.values.note_skipped(index);
             return reply;
         }
-        let reply = self.values.execute(operation);
-        self.values.note_applied(index, Some(&reply));
+        let reply = self.values.execute_at(position, operation);
         let record = Record {
             serial: request_id.serial,
             digest,
@@ -267,7 +271,12 @@ mod tests {
             (increment(2), value("4")),
         ];
         for (index, (command, reply)) in (1..).map(Index).zip(commands) {
-            assert_eq!(store.apply(index, &command, 10), reply, "{index:?}");
+            let term = super::super::Term(1);
+            assert_eq!(
+                store.apply(index, &Entry { term, command }, 10),
+                reply,
+                "{index:?}"
+            );
         }
     }
 

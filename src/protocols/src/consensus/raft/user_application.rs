@@ -20,6 +20,7 @@
 //! that can express it.
 
 mod effects;
+mod packed;
 mod snapshots;
 
 use alloc::boxed::Box;
@@ -28,6 +29,7 @@ use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::any::Any;
+use core::borrow::Borrow;
 use core::cmp::Ordering;
 use core::fmt::{self, Debug};
 use core::hash::{Hash, Hasher};
@@ -38,10 +40,11 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::local::Local;
 use super::state_machine::{AnyReply, AnyState, Loaded, load, oldest, upgrade};
-use super::{Application, Encoded, Index, Piece, Pieces, StateMachine, Store};
+use super::{Application, Encoded, Index, Piece, Pieces, Position, StateMachine, Store, Term};
 use crate::values::bytes::Bytes;
-use crate::values::kv::{BATCH_REPLY_BYTES_MAX, Digest, Record};
+use crate::values::kv::{BATCH_REPLY_BYTES_MAX, Digest, GROUP_REPLY_BYTES, Record};
 pub use effects::Effects;
+pub use packed::Packed;
 use quorate_machine::Codec;
 use quorate_machine::encoding::{Undecodable, Unencodable};
 pub use snapshots::{Fragment, FragmentPlace};
@@ -49,6 +52,8 @@ use snapshots::{Incoming, Pace, SnapshotFault};
 
 /// The longest command that a session keeps beside its reply, in bytes.
 const KEPT_COMMAND_BYTES_MAX: usize = 1024;
+/// An upper bound on the encoded size of an [`Instruction::Group`], besides its commands.
+pub const GROUP_BYTES: usize = 50;
 
 /// The way in which a [`UserApplication`] runs the code of its state machine. Only a crate with
 /// `std` can catch a panic, so the server brings a guard of its own.
@@ -143,6 +148,13 @@ pub enum Instruction<S: StateMachine> {
     Upgrade(u32),
     /// Executes these commands in order, until their replies exceed [`BATCH_REPLY_BYTES_MAX`].
     Batch(Vec<Encoded<S::Command>>),
+    /// A larger batch, whose reply tells its place in the log.
+    Group {
+        /// These are executed in order, until their replies exceed [`GROUP_REPLY_BYTES`].
+        commands: Packed<Encoded<S::Command>>,
+        /// If there is one, nothing is executed unless a leader of this term has logged the group.
+        term: Option<Term>,
+    },
 }
 
 /// The reply to an [`Instruction`].
@@ -172,6 +184,29 @@ pub enum Applied<S: StateMachine> {
     Kept(Encoded<S::Command>, Box<Self>),
     /// The replies to the first commands of a batch. The other commands were not executed.
     Batch(Vec<Self>),
+    /// The index of a group's entry, and the replies to its first commands.
+    Group(Index, Packed<Self>),
+    /// The command was meant for another term than this one, in which it was logged. Nothing
+    /// changed.
+    OtherTerm(Term),
+}
+
+impl<T> Encoded<T> {
+    /// An upper bound on the size of this command in an [`Instruction`], in bytes.
+    pub fn bytes(&self) -> usize {
+        forms_bytes(&self.forms) + forms_bytes(&self.initial_states) + 40
+    }
+}
+
+impl<S: StateMachine> Instruction<S> {
+    fn commands(&self) -> Vec<Encoded<S::Command>> {
+        match self {
+            Self::Command(command) => [command.clone()].into(),
+            Self::Batch(commands) => commands.clone(),
+            Self::Group { commands, .. } => commands.items().collect(),
+            Self::Upgrade(_) => Vec::new(),
+        }
+    }
 }
 
 impl<S: StateMachine, G: Guard> UserApplication<S, G> {
@@ -371,20 +406,29 @@ impl<S: StateMachine, G: Guard> UserApplication<S, G> {
         })
     }
 
-    fn apply_batch(&mut self, commands: &[Encoded<S::Command>]) -> Applied<S> {
-        let mut replies = Vec::new();
+    /// Applies the commands of the entry at `index` until their replies exceed `bytes_max`.
+    fn apply_all(
+        &mut self,
+        index: Index,
+        commands: impl IntoIterator<Item: Borrow<Encoded<S::Command>>>,
+        bytes_max: usize,
+    ) -> Packed<Applied<S>> {
+        let mut flags = Vec::new();
         let mut bytes = 0;
-        for command in commands {
-            let applied = self.apply(command);
-            if let Applied::Reply(reply) = &applied {
+        let replies = commands.into_iter().map_while(|command| {
+            let applied = (bytes <= bytes_max).then(|| self.apply(command.borrow()));
+            if let Some(Applied::Reply(reply)) = &applied {
                 bytes += forms_bytes(&reply.forms);
             }
-            replies.push(applied);
-            if bytes > BATCH_REPLY_BYTES_MAX {
-                break;
-            }
-        }
-        Applied::Batch(replies)
+            flags.push(matches!(
+                applied,
+                Some(Applied::Reply(_) | Applied::ReplyLost)
+            ));
+            applied
+        });
+        let replies: Packed<_> = replies.collect();
+        self.effects.0.note(index, flags, replies.bytes.clone());
+        replies
     }
 
     fn upgrade(&mut self, to: u32) {
@@ -415,15 +459,36 @@ impl<S: StateMachine, G: Guard> Application for UserApplication<S, G> {
     const CODEC: Codec = Codec::Vouched;
 
     fn execute(&mut self, instruction: &Instruction<S>) -> Applied<S> {
+        self.execute_at(Position::default(), instruction)
+    }
+
+    fn execute_at(&mut self, position: Position, instruction: &Instruction<S>) -> Applied<S> {
         self.source.0 = None;
         self.pace.0.note_written(Self::operation_bytes(instruction));
+        let index = position.index;
         match instruction {
-            Instruction::Command(command) => self.apply(command),
+            Instruction::Command(command) => {
+                let replies = self.apply_all(index, [command], 0);
+                replies.items().next().unwrap_or(Applied::ReplyLost)
+            }
             Instruction::Upgrade(version) => {
                 self.upgrade(*version);
+                self.note_skipped(index);
                 Applied::Done
             }
-            Instruction::Batch(commands) => self.apply_batch(commands),
+            Instruction::Batch(commands) => {
+                let replies = self.apply_all(index, commands, BATCH_REPLY_BYTES_MAX);
+                Applied::Batch(replies.items().collect())
+            }
+            Instruction::Group { commands, term } if term.is_some_and(|it| it != position.term) => {
+                self.note_skipped(index);
+                let refusals = commands.items().map(|_| Applied::OtherTerm(position.term));
+                Applied::Group(index, refusals.collect())
+            }
+            Instruction::Group { commands, .. } => {
+                let replies = self.apply_all(index, commands.items(), GROUP_REPLY_BYTES);
+                Applied::Group(index, replies)
+            }
         }
     }
 
@@ -431,7 +496,9 @@ impl<S: StateMachine, G: Guard> Application for UserApplication<S, G> {
         match instruction {
             Instruction::Command(command) => self.try_read(command).unwrap_or(Applied::NotARead),
             Instruction::Upgrade(version) if *version <= self.current_version() => Applied::Done,
-            Instruction::Upgrade(_) | Instruction::Batch(_) => Applied::NotARead,
+            Instruction::Upgrade(_) | Instruction::Batch(_) | Instruction::Group { .. } => {
+                Applied::NotARead
+            }
         }
     }
 
@@ -447,7 +514,9 @@ impl<S: StateMachine, G: Guard> Application for UserApplication<S, G> {
     fn digest(instruction: &Instruction<S>) -> Digest {
         match instruction {
             Instruction::Command(command) => form_digests(command).next().unwrap_or(Digest(0)),
-            Instruction::Upgrade(_) | Instruction::Batch(_) => Digest::of(&(2_u8, instruction)),
+            Instruction::Upgrade(_) | Instruction::Batch(_) | Instruction::Group { .. } => {
+                Digest::of(&(2_u8, instruction))
+            }
         }
     }
 
@@ -480,7 +549,9 @@ impl<S: StateMachine, G: Guard> Application for UserApplication<S, G> {
                 first.and_then(|first| G::run(|| command.equals::<S>(first)).ok()?)
             }
             Instruction::Upgrade(_) => Some(Self::digest(instruction) == record.digest),
-            Instruction::Batch(_) => (Self::digest(instruction) == record.digest).then_some(true),
+            Instruction::Batch(_) | Instruction::Group { .. } => {
+                (Self::digest(instruction) == record.digest).then_some(true)
+            }
         };
         match is_retry {
             Some(true) => reply.clone(),
@@ -492,13 +563,12 @@ impl<S: StateMachine, G: Guard> Application for UserApplication<S, G> {
     // The numbers allow for the names of fields and variants, for lengths, and for integers.
 
     fn operation_bytes(instruction: &Instruction<S>) -> usize {
-        let bytes = |command: &Encoded<S::Command>| {
-            forms_bytes(&command.forms) + forms_bytes(&command.initial_states) + 40
-        };
+        let bytes = Encoded::bytes;
         match instruction {
             Instruction::Command(command) => bytes(command),
             Instruction::Upgrade(_) => 20,
             Instruction::Batch(commands) => commands.iter().map(bytes).sum::<usize>() + 20,
+            Instruction::Group { commands, .. } => commands.bytes.len() + GROUP_BYTES,
         }
     }
 
@@ -510,8 +580,8 @@ impl<S: StateMachine, G: Guard> Application for UserApplication<S, G> {
         }
     }
 
-    fn note_applied(&mut self, index: Index, reply: Option<&Applied<S>>) {
-        self.effects.0.note(index, reply);
+    fn note_skipped(&mut self, index: Index) {
+        self.effects.0.note(index, Vec::new(), Bytes::default());
     }
 
     fn prepare_snapshot(&mut self) -> bool {
@@ -641,7 +711,11 @@ impl<S: StateMachine> Debug for Instruction<S> {
         match self {
             Self::Command(command) => command.fmt(f),
             Self::Upgrade(version) => write!(f, "upgrade to version {version}"),
-            Self::Batch(commands) => commands.fmt(f),
+            Self::Batch(_) | Self::Group { term: None, .. } => self.commands().fmt(f),
+            Self::Group {
+                commands,
+                term: Some(term),
+            } => write!(f, "{commands:?} in term {}", term.0),
         }
     }
 }
@@ -785,6 +859,22 @@ mod tests {
             assert_eq!(executed == count, is_whole);
             assert_eq!(member, after(1..=executed));
         }
+    }
+
+    #[test]
+    fn the_stored_form_of_a_group_and_of_its_replies_stays_the_same() {
+        let commands: Packed<_> = [Encoded::command::<Sum>(&7).unwrap()].into_iter().collect();
+        assert_eq!(*commands.bytes, [1, 1, 1, 7, 0]);
+        let replies: [Applied<Sum>; 4] = [
+            Applied::Reply(Encoded::new_in(1, &()).unwrap()),
+            Applied::OtherVersion(2),
+            Applied::ReplyLost,
+            Applied::OtherTerm(Term(3)),
+        ];
+        let packed: Packed<_> = replies.iter().cloned().collect();
+        assert_eq!(packed.bytes[..4], [0, 1, 1, 1]);
+        assert_eq!(packed.bytes[5..], [0, 4, 2, 7, 11, 3]);
+        assert!(packed.items().eq(replies));
     }
 
     #[test]

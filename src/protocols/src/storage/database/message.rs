@@ -122,7 +122,8 @@ impl FromOperation for Call {
                     Operation::CompareAndSwap { .. }
                     | Operation::Increment { .. }
                     | Operation::Exchange { .. }
-                    | Operation::Batch(_) => return None,
+                    | Operation::Batch(_)
+                    | Operation::Group(_) => return None,
                 };
                 Some(Self::Write {
                     call_id,

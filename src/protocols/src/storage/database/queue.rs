@@ -113,7 +113,7 @@ impl Database {
 
 /// True for a key or a value that is too long, and for a batch, since each key has its own Paxos.
 fn is_malformed(operation: &kv::Operation) -> bool {
-    matches!(operation, kv::Operation::Batch(_))
+    matches!(operation, kv::Operation::Batch(_) | kv::Operation::Group(_))
         || operation.key().len() > KEY_BYTES_MAX
         || operation
             .values()

@@ -62,7 +62,8 @@ impl FromOperation for Call {
             Operation::CompareAndSwap { .. }
             | Operation::Increment { .. }
             | Operation::Exchange { .. }
-            | Operation::Batch(_) => None,
+            | Operation::Batch(_)
+            | Operation::Group(_) => None,
         }
     }
 }

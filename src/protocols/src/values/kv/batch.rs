@@ -10,6 +10,9 @@ use quorate_machine::Map;
 /// The limit on the [size](Reply::bytes) of a batch's reply, which a session keeps and a message
 /// carries. The log is executed by this number, so it can never change.
 pub const BATCH_REPLY_BYTES_MAX: usize = 4096;
+/// The size of the replies beyond which a group executes no further operation. It too can never
+/// change.
+pub const GROUP_REPLY_BYTES: usize = 32 << 10;
 
 /// An upper bound on the encoded size of an operation, without its key and values.
 const OPERATION_BYTES: usize = 50;
@@ -23,24 +26,6 @@ impl Operation {
     pub fn batch_bytes(operations: &[Self]) -> usize {
         let bytes = |operation: &Self| OPERATION_BYTES + operation.bytes();
         operations.iter().map(bytes).sum()
-    }
-
-    /// Joins this operation and the first of the `later` ones into a batch of at most
-    /// [`bytes_max`](Operation::bytes), and returns it with their number. If no later one fits,
-    /// this operation stays as it is.
-    pub fn batch_with(self, later: Vec<Self>, bytes_max: usize) -> (Self, usize) {
-        let mut bytes = OPERATION_BYTES + self.bytes();
-        let fitting = later.into_iter().take_while(|operation| {
-            bytes += OPERATION_BYTES + operation.bytes();
-            bytes <= bytes_max
-        });
-        let mut fitting = fitting.peekable();
-        if fitting.peek().is_none() {
-            return (self, 1);
-        }
-        let operations: Vec<_> = [self].into_iter().chain(fitting).collect();
-        let count = operations.len();
-        (Self::Batch(operations.into()), count)
     }
 }
 
@@ -57,13 +42,29 @@ pub(super) fn execute(operations: &[Operation], values: &mut Map<String, String>
             Operation::Put { .. } | Operation::Delete { .. } | Operation::CompareAndSwap { .. } => {
                 0
             }
-            Operation::Batch(_) => break,
+            Operation::Batch(_) | Operation::Group(_) => break,
         };
         bytes += REPLY_BYTES + value_bytes;
         if bytes > BATCH_REPLY_BYTES_MAX {
             break;
         }
         replies.push(operation.execute(values));
+    }
+    Reply::Batch(replies.into())
+}
+
+/// Executes `operations` until their replies exceed [`GROUP_REPLY_BYTES`].
+pub(super) fn execute_group(operations: &[Operation], values: &mut Map<String, String>) -> Reply {
+    let mut replies = Vec::with_capacity(operations.len());
+    let mut bytes = 0;
+    for operation in operations {
+        let is_nested = matches!(operation, Operation::Batch(_) | Operation::Group(_));
+        if is_nested || bytes > GROUP_REPLY_BYTES {
+            break;
+        }
+        let reply = operation.execute(values);
+        bytes += REPLY_BYTES + reply.bytes();
+        replies.push(reply);
     }
     Reply::Batch(replies.into())
 }
@@ -96,11 +97,15 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_takes_the_operations_that_fit() {
-        let two = Operation::Batch([put("a"), get()].into());
-        let join = |bytes_max| put("a").batch_with([get(), get()].into(), bytes_max);
-        assert_eq!(join(two.bytes()), (two.clone(), 2));
-        assert_eq!(join(two.bytes() - 1), (put("a"), 1));
+    fn a_group_ends_after_the_first_reply_that_does_not_fit() {
+        let longest = "v".repeat(GROUP_REPLY_BYTES - 2 * REPLY_BYTES);
+        for (value, executed) in [(longest.clone(), 3), (longest + "v", 2)] {
+            let mut values = Map::new();
+            let reply = execute_group(&[put(&value), get(), put("later")], &mut values);
+            let replies = [Reply::Done, Reply::Value(Some(value)), Reply::Done];
+            assert_eq!(reply, Reply::Batch(replies[..executed].into()));
+            assert_eq!(values.get("x").unwrap() == "later", executed == 3);
+        }
     }
 
     #[test]

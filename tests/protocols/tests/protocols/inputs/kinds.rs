@@ -117,7 +117,12 @@ impl Tracer<'_> {
     /// Returns the name that leads to the goal, or else the first.
     fn choose(&self, names: &[&'static str]) -> &'static str {
         let kind = |name: &&str| join(&self.path, name);
-        let is_new = |name: &&&str| self.path.rsplit(' ').next() != Some(**name);
+        // A batch and a group hold operations, so each could contain the other without end.
+        let outer = self.path.rsplit(' ').next();
+        let is_in_list = matches!(outer, Some("Batch" | "Group"));
+        let is_new = |name: &&&str| {
+            outer != Some(**name) && !(is_in_list && ["Batch", "Group"].contains(name))
+        };
         let new = names.iter().filter(is_new);
         self.found.borrow_mut().extend(new.map(kind));
         let toward_goal = names.iter().find(|name| is_within(self.goal, &kind(name)));

@@ -55,9 +55,31 @@ fn a_read_index_follows_a_write_at_another_member_without_waiting_for_a_heartbea
 }
 
 #[test]
+fn a_long_command_is_forwarded_again_later_or_not_at_all() {
+    // A short one goes at once, and after 100, 200 and 400 ms more, each up to a fifth later.
+    for (bytes, expected) in [(100, 4), (70_000, 2), (300_000, 2), (2_000_000, 1)] {
+        let mut cluster = start(3, 0, |server| server.command_bytes_max = u32::MAX);
+        let [_, follower, _] = cluster.roles();
+        let count = Arc::new(AtomicUsize::new(0));
+        let counted = Arc::clone(&count);
+        cluster.simulation.lose(move |_, _, message| {
+            let is_forward = matches!(message, Message::Forward(_));
+            counted.fetch_add(is_forward.into(), Ordering::Relaxed);
+            is_forward
+        });
+        cluster.put(follower, 1, bytes);
+        cluster.run(ms(1100));
+        assert_eq!(count.load(Ordering::Relaxed), expected, "{bytes}");
+    }
+}
+
+#[test]
 fn an_unanswered_request_is_forwarded_less_and_less_often() {
     let forwards = |doublings_max| {
-        let mut cluster = start(3, 0, |server| server.resend_doublings_max = doublings_max);
+        let mut cluster = start(3, 0, |server| {
+            server.resend_doublings_max = doublings_max;
+            server.timeouts.give_up_ms = 10_000;
+        });
         let [_, follower, _] = cluster.roles();
         let count = Arc::new(AtomicUsize::new(0));
         let counted = Arc::clone(&count);

@@ -104,13 +104,20 @@ fn no_entry_or_piece_is_longer_than_its_reported_size() {
         },
     ];
     let batch = Operation::Batch(operations.clone().into());
-    for operation in operations.into_iter().chain([batch]) {
+    let group = Operation::Group(operations.clone().into());
+    for operation in operations.into_iter().chain([batch, group]) {
         assert_operation_is_bounded::<KeyValues>(operation);
     }
     assert_operation_is_bounded::<UserApplication<Notes>>(Instruction::Upgrade(u32::MAX));
     let mut first = Encoded::new_in(u32::MAX, &long()).unwrap();
     <UserApplication<Notes>>::default().admits(&mut first);
     let batch = Instruction::Batch(vec![first.clone(); 20]);
+    for count in [0, 20] {
+        assert_operation_is_bounded::<UserApplication<Notes>>(Instruction::Group {
+            commands: vec![first.clone(); count].into_iter().collect(),
+            term: Some(Term(u64::MAX)),
+        });
+    }
     assert_operation_is_bounded::<UserApplication<Notes>>(Instruction::Command(first));
     assert_operation_is_bounded::<UserApplication<Notes>>(batch);
 

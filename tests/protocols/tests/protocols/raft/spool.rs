@@ -39,7 +39,7 @@ fn position(index: u64) -> Position {
 fn store_at(Index(index): Index) -> Store {
     let mut store = Store::default();
     for index in index.saturating_sub(6) + 1..=index {
-        store.apply(Index(index), &entry(index).command, u32::MAX);
+        store.apply(Index(index), &entry(index), u32::MAX);
     }
     store
 }

@@ -99,7 +99,7 @@ fn source_of<M: HasRaft>(step: &Step<'_, M>, query: &String, reply: &Reply) -> O
     let mut source = (store.values.read(query) == *reply).then_some(before.commit);
     for &event in &step.events {
         if let Event::Committed { index, entry, .. } = event {
-            store.apply(*index, &entry.command, step.machine.raft().clients_max);
+            store.apply(*index, entry, step.machine.raft().clients_max);
             if store.values.read(query) == *reply {
                 source = Some(*index);
             }

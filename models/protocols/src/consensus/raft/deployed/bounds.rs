@@ -131,6 +131,8 @@ pub(super) fn small_server(bounds: &ServerBounds, me: NodeId) -> Server {
     // A leader with a flow-control window counts the heartbeats until it resends a snapshot. Each
     // value of the count is another state, so the interval is kept short.
     server.raft.timeouts.snapshot_resend_ms = 2 * server.raft.timeouts.heartbeat_ms;
+    // A request that is given up counts as answered, so that must come after the models' deadlines.
+    server.timeouts.give_up_ms = 2700;
     // These models time how soon replication comes to rest. A request that has backed off would
     // hide that behind its own delay.
     if bounds.limits.repeats {

@@ -1,0 +1,148 @@
+//! Models, properties and seeded bugs of [the order of a server's commands](quorate_sequencer).
+
+mod log;
+mod properties;
+mod world;
+
+use quorate_checker::check::{Bounds, Suite, nodes};
+use quorate_checker::prelude::*;
+use quorate_checker::variant::Variant;
+use quorate_machine::Never;
+use quorate_sequencer::{Fault, Stage};
+
+use properties::{FRESH, IN_ORDER, ONCE, REFUSED, model, resending, sharing, taking_effect_late};
+use world::{Reply, World};
+
+type WorldBounds = Bounds<World, Never>;
+type Model = ClusterModel<Variant<World>, NoGhost>;
+
+pub(crate) fn suite() -> Suite {
+    let summary = "no protocol, but the rules by which the server batches and orders commands";
+    let mut suite = Suite::named("sequencer", summary).source("src/sequencer/src/lib.rs");
+    models(&mut suite);
+    bugs(&mut suite);
+    suite
+}
+
+/// Each script has the pipelines of one connection, with `W` for a write and `R` for a read.
+fn clients(scripts: &'static [&'static str], faults_max: u8) -> WorldBounds {
+    nodes(1).set(move |world: &mut World| {
+        world.scripts = scripts;
+        world.faults_max = faults_max;
+    })
+}
+
+fn one_pipeline() -> WorldBounds {
+    clients(&["WWR W R"], 2)
+}
+
+fn two_readers() -> WorldBounds {
+    clients(&["W R", "R"], 1)
+}
+
+/// A protocol that takes one command at a time, and cannot end a write whose outcome is unknown.
+fn without_sessions() -> WorldBounds {
+    clients(&["WWW"], 3).set(|world| world.can_settle = false)
+}
+
+fn models(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    table
+        .holds("one-connection", one_pipeline())
+        .with(|model| resending(taking_effect_late(model)));
+    table
+        .holds("shared-entries", clients(&["WW R", "W"], 1))
+        .with(sharing);
+    table.holds("shared-reads", two_readers());
+    table
+        .holds("without-sessions", without_sessions())
+        .with(|model| resending(model).never(kind!(fire world::Step::Confirm)));
+    table
+        .holds("two-faults", clients(&["W W", "W"], 2))
+        .with(|model| resending(taking_effect_late(sharing(model))))
+        .long();
+}
+
+fn bugs(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    table
+        .bug(
+            "joins-read-index",
+            "reads join a read index that is already under way",
+        )
+        .changes("Sequencer::submit")
+        .after_step(|node| {
+            let sequencer = &mut node.state.volatile.sequencer;
+            if !sequencer.reading.is_empty() {
+                sequencer.reading.append(&mut sequencer.next_reads);
+            }
+        })
+        .breaks(FRESH, two_readers());
+    table
+        .bug(
+            "goes-on-after-refusal",
+            "the rest of a pipeline runs after TRYAGAIN",
+        )
+        .changes("Pipeline::on_fault")
+        .after_step(|node| {
+            for connection in &mut node.state.volatile.connections {
+                if connection.pipeline.stage == Stage::Holding(Fault::Refused) {
+                    connection.pipeline.stage = Stage::Running;
+                    connection.held = None;
+                }
+            }
+        })
+        .breaks(ONCE, one_pipeline());
+    table
+        .bug(
+            "tryagain-without-pause",
+            "TRYAGAIN is sent while the pipeline is still arriving",
+        )
+        .changes("Pipeline::on_ending")
+        .after_step(|node| node.state.volatile.reword(Reply::Reworded, Reply::TryAgain))
+        .breaks(ONCE, one_pipeline());
+    table
+        .bug(
+            "unknown-as-tryagain",
+            "a write that has timed out is reported as refused",
+        )
+        .changes("Sequencer::on_outcome")
+        .after_step(|node| node.state.volatile.reword(Reply::Unknown, Reply::TryAgain))
+        .breaks(REFUSED, one_pipeline());
+    table
+        .bug(
+            "does-not-settle",
+            "the next command follows an unknown outcome at once",
+        )
+        .changes("Pipeline::next")
+        .after_step(|node| {
+            for connection in &mut node.state.volatile.connections {
+                connection.pipeline.is_in_doubt = false;
+            }
+        })
+        .breaks(IN_ORDER, one_pipeline());
+    table
+        .bug(
+            "forgets-doubt",
+            "a request counts as settled once it has any outcome",
+        )
+        .changes("Sequencer::on_outcome")
+        .after_step(|node| {
+            for session in &mut node.state.volatile.sequencer.sessions {
+                session.unsettled.take_if(|_| session.under_way.is_none());
+            }
+        })
+        .breaks(IN_ORDER, one_pipeline());
+    table
+        .bug(
+            "closes-after-unknown",
+            "a connection whose input does not pause is closed",
+        )
+        .changes("Pipeline::on_ending")
+        .after_step(|node| {
+            for connection in &mut node.state.volatile.connections {
+                connection.is_closed |= connection.pipeline.stage == Stage::AwaitingPause;
+            }
+        })
+        .breaks(ONCE, without_sessions());
+}
