@@ -50,11 +50,18 @@ fn raft_is_linearizable_under_kills_pauses_and_partitions() {
             _ => Command::Get,
         };
         // Most pipelines stay on one key, since their order is checked for each key.
-        (number / 8 % 2, command)
+        (number / 8 % 8, command)
     };
-    let clients = Workload::default().clients(4, NodeSet::first(3), request);
+    // Each client has a connection to each node, where they share entries and read indices.
+    let clients = Workload::default().clients(24, NodeSet::first(3), request);
     let seconds = env::var("NEMESIS_SECONDS").map_or(10, |text| text.parse().unwrap());
     let totals = nemesis(&["--protocol=raft", "--set=snapshot_entries=20"], clients)
+        .configure(|config| {
+            // One node gives up before its clients do, so that they see refusals and go on.
+            if config.node == 1 {
+                config.call_timeout_ms = 250;
+            }
+        })
         .run(Duration::from_secs(seconds))
         .unwrap_or_else(|error| panic!("\n{error}"));
     println!("{totals}");

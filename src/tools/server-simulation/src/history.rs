@@ -27,6 +27,8 @@ pub struct History {
     requests: Vec<Request>,
     /// The number of events up to the violation, if there is one.
     violated_after: Option<usize>,
+    /// The number of a request that was executed although the first of its pipeline was refused.
+    pub(crate) after_refusal: Option<usize>,
     watching: Option<Watching>,
 }
 
@@ -56,6 +58,7 @@ impl History {
             events: Vec::new(),
             requests: Vec::new(),
             violated_after: None,
+            after_refusal: None,
         }
     }
 
@@ -132,6 +135,10 @@ impl History {
     /// not after a later request of its pipeline.
     pub(crate) fn check(&mut self) -> Result<(), Violation> {
         self.watch_the_rest()?;
+        if let Some(request) = self.after_refusal.map(|number| &self.requests[number]) {
+            self.violated_after = request.ended.as_ref().map(|(at, _)| at + 1);
+            return Err(Violation::RanAfterRefusal(self.outcome(request)));
+        }
         let operations: Vec<_> = (0..)
             .zip(&self.requests)
             .filter_map(|(id, request)| {

@@ -14,6 +14,7 @@ use std::{fs, io, thread};
 
 use fastrand::Rng;
 use quorate_machine::{NodeId, NodeSet};
+use quorate_server::config::Config;
 
 use crate::history::History;
 use crate::partition::Partition;
@@ -35,14 +36,15 @@ const IDLE_PARTITIONS_MAX: u64 = 10;
 ///
 /// It kills one node or all with SIGKILL, pauses a node with SIGSTOP, and partitions the network.
 /// A run passes if the replies fit the workload's model, the requests of a pipeline take effect in
-/// their order, no node ends by itself, and every client completes five requests after each fault.
-/// However short it is, it has each kind of fault.
+/// their order and not after the first was refused, no node ends by itself, and every client
+/// completes five requests after each fault. However short it is, it has each kind of fault.
 ///
 /// A killed process loses nothing that it has written, so only the
 /// [`Simulation`](crate::Simulation) can find a missing flush.
 pub struct Nemesis {
     program: PathBuf,
     init_arguments: Vec<String>,
+    configure: fn(&mut Config),
     nodes: usize,
     workload: Arc<dyn DynWorkload>,
     words: Box<Words>,
@@ -109,6 +111,7 @@ impl Nemesis {
         Self {
             program: program.into(),
             init_arguments: Vec::new(),
+            configure: |_| {},
             nodes,
             workload: Arc::new(workload),
             words: Box::new(move |key| words(&requests.request(key))),
@@ -120,6 +123,13 @@ impl Nemesis {
     #[must_use]
     pub fn init_arguments(mut self, arguments: &[&str]) -> Self {
         self.init_arguments = arguments.iter().map(ToString::to_string).collect();
+        self
+    }
+
+    /// Edits the config of each node before it starts.
+    #[must_use]
+    pub fn configure(mut self, configure: fn(&mut Config)) -> Self {
+        self.configure = configure;
         self
     }
 
@@ -193,8 +203,13 @@ impl Nemesis {
         contacts: &[NodeSet],
         time: Duration,
     ) -> Result<Totals, Abort> {
-        let processes =
-            Processes::init(&self.program, &self.init_arguments, self.nodes, directory)?;
+        let processes = Processes::init(
+            &self.program,
+            &self.init_arguments,
+            self.configure,
+            self.nodes,
+            directory,
+        )?;
         let config = &processes.config.clone();
         thread::scope(|scope| {
             // Dropping the round ends the clients, for which the scope waits.

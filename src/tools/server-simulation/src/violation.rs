@@ -14,6 +14,10 @@ pub enum Violation {
         /// Requests that contradict each other, each with its times and its reply.
         conflict: Vec<String>,
     },
+    /// The first reply to a pipeline is a refusal, so client libraries send all of it again, but a
+    /// later request has taken effect.
+    #[error("a pipeline has gone on after its first request was refused: {0}")]
+    RanAfterRefusal(String),
     /// One of the workload's [properties](crate::Properties) is false.
     #[error("{name:?} is violated{}", panic.as_ref().map_or_default(|text| format!(": {text}")))]
     Property {

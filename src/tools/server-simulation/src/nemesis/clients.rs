@@ -87,14 +87,17 @@ impl Clients {
                 .map(|words| words.iter().map(String::as_str).collect())
                 .collect();
             let mut is_usable = true;
-            for (key, outcome) in keys
-                .into_iter()
-                .zip(connection.pipeline(&commands, timeout))
-            {
+            let mut outcomes = connection.pipeline(&commands, timeout).peekable();
+            let is_refused = matches!(outcomes.peek(), Some(Err(Failure::Refused(_))));
+            for (key, outcome) in keys.into_iter().zip(outcomes) {
                 let answer = self.answer(outcome);
                 is_usable &= answer != Answer::Unknown;
                 let mut progress = self.lock();
-                progress.completed[client] += usize::from(matches!(answer, Answer::Reply(_)));
+                let has_run = matches!(answer, Answer::Reply(_));
+                progress.completed[client] += usize::from(has_run);
+                if has_run && is_refused {
+                    progress.history.after_refusal.get_or_insert(key.number);
+                }
                 progress.history.end(self.began.elapsed(), key, answer);
             }
             if is_usable {

@@ -29,6 +29,7 @@ impl Processes {
     pub(super) fn init(
         program: &Path,
         arguments: &[String],
+        configure: fn(&mut Config),
         nodes: usize,
         directory: &Path,
     ) -> io::Result<Self> {
@@ -57,6 +58,7 @@ impl Processes {
         for node in 0..nodes {
             let mut config = read(node)?;
             config.listen = Some(proxies.private_address(node).to_string());
+            configure(&mut config);
             config
                 .write(&file(directory, node, "toml"))
                 .map_err(io::Error::other)?;
