@@ -83,5 +83,5 @@ pub mod prelude {
     #[cfg(feature = "checker")]
     pub use crate::program::Main;
     #[cfg(all(feature = "checker", feature = "protocols"))]
-    pub use crate::state_machine::replicated;
+    pub use crate::state_machine::{orders, replicated};
 }

@@ -1,5 +1,7 @@
 //! Builds a finite model, for the model checker, of a state machine that Raft replicates.
 
+mod orders;
+
 use std::ops::Range;
 use std::time::Duration;
 
@@ -17,6 +19,8 @@ use quorate_protocols::consensus::raft::{
     Instruction, Leadership, Message, Raft, RequestId, Snapshots, StateMachine, Store, Timer,
     UserApplication, Volatile,
 };
+
+pub use orders::{Applying, orders};
 
 /// The name of the property that every state which a member reaches survives encoding and decoding
 /// unchanged. A field that the encoding skips would violate this property.
