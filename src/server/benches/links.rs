@@ -16,6 +16,7 @@
 //! node outlives the benchmark, even if it is killed; only its temporary directory then remains.
 
 mod common;
+mod embedded;
 mod links {
     pub(crate) mod client;
     pub(crate) mod cluster;
@@ -23,6 +24,7 @@ mod links {
     pub(crate) mod loads;
     pub(crate) mod namespace;
     pub(crate) mod network;
+    pub(crate) mod raft_node;
     pub(crate) mod scenarios;
 }
 
@@ -45,6 +47,7 @@ Scenarios, all by default:
   reads-64     the same for reads, with 64 clients
   reads-1x64   the same with one connection that has 64 reads in flight
   long-writes  the same for writes of 64 kB, with 16 clients
+  embedded     the same for calls of a `RaftNode`, with three nodes in this process
   compaction   the longest wait for a write while 100 MB are compacted
   catch-up     the time in which a node that lacks 100 MB catches up
   slow-flush   the time in which a killed leader is replaced, with flushes of 200 ms
@@ -55,7 +58,13 @@ Systems, by default the first two:
   --quorate PATH   another build of quorate; repeat this to measure several";
 
 /// The scenarios besides the loads.
-const SCENARIOS: [&str; 4] = ["compaction", "catch-up", "slow-flush", "long-trip"];
+const SCENARIOS: [&str; 5] = [
+    "embedded",
+    "compaction",
+    "catch-up",
+    "slow-flush",
+    "long-trip",
+];
 
 fn measure(name: &str, systems: &[System]) -> io::Result<()> {
     let each = |scenario: &dyn Fn(&System) -> io::Result<()>| systems.iter().try_for_each(scenario);
@@ -65,6 +74,7 @@ fn measure(name: &str, systems: &[System]) -> io::Result<()> {
         each(&|system| scenarios::failover(name, system, flush_delay, round_trip))
     };
     match name {
+        "embedded" => links::raft_node::measure().map_err(io::Error::other),
         "compaction" => each(&|system| scenarios::compaction(name, system)),
         "catch-up" => each(&|system| scenarios::catch_up(name, system)),
         "slow-flush" => failover(200, 0),
