@@ -72,6 +72,14 @@ async fn main() -> Result<()> {
     let (_, next) = commands.next().await?;
     println!("after a total of {} comes {next:?}", total(&bank));
 
+    let (position, _) = node.read_with_position(total).await?;
+    let mut watch = node.follow_replies(position);
+    let (from, to, sum) = (1, 2, 100);
+    let _ = others[1].call(&Command::Transfer { from, to, sum }).await?;
+    let (_, command, reply) = watch.next().await?;
+    println!("{command:?} has got {reply:?}");
+
+    let term = node.status().term;
     let new = NodeId(3);
     node.add_learner(new, cluster.addresses[3], cluster.secrets[3].public())
         .await?;
@@ -81,6 +89,10 @@ async fn main() -> Result<()> {
     fourth
         .wait_for(|status| status.role == Role::Leader)
         .await?;
+    let late = fourth.call_in_term(term, &Command::Deposit(1, 1)).await;
+    assert!(matches!(late, Err(RaftError::OtherTerm { .. })));
+    println!("the followers have {:?}", fourth.status().followers);
+
     fourth.remove(node.id()).await?;
     node.shutdown().await?;
     println!("the voters are {}", fourth.status().voters);
