@@ -14,6 +14,7 @@ use quorate_sequencer::{Answer, Limits, Outcome, Output, Sequencer, Ticket, Work
 use quorate_udp::{Batch, Batcher, CallError, Handle};
 use tokio::select;
 use tokio::sync::oneshot;
+use tokio::task::yield_now;
 
 /// The limits on an entry of Raft with several commands. The replies to this many increments fit
 /// one group.
@@ -124,6 +125,15 @@ impl<M: Batched> Drop for Waiting<'_, M> {
     }
 }
 
+/// Wakes the node even if the caller's future is dropped, since other callers rely on that.
+struct WakeOnDrop<'a>(&'a Waker);
+
+impl Drop for WakeOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.wake_by_ref();
+    }
+}
+
 impl<M: Batched> Sequenced<M> {
     pub(crate) fn attach(node: &Handle<M>) -> Self {
         let inbox = Arc::new(Mutex::new(Inbox {
@@ -159,7 +169,13 @@ impl<M: Batched> Sequenced<M> {
     ) -> Result<T, M::Error> {
         let (sender, outcome) = oneshot::channel();
         let respond: Respond<M> = Box::new(|done| drop(sender.send(done.map(end))));
-        let mut waiting = Waiting(self, Some(self.enqueue(task, respond)?));
+        let (number, must_wake) = self.enqueue(task, respond)?;
+        let mut waiting = Waiting(self, Some(number));
+        if must_wake {
+            // The other callers that are ready submit first, so that all share a turn and a flush.
+            let _wake = WakeOnDrop(&self.waker);
+            yield_now().await;
+        }
         select! {
             biased;
             outcome = outcome => {
@@ -173,7 +189,12 @@ impl<M: Batched> Sequenced<M> {
         }
     }
 
-    fn enqueue(&self, task: Task<M::Command>, respond: Respond<M>) -> Result<u64, CallError> {
+    /// Returns the number of the job, and true if the caller must wake the node.
+    fn enqueue(
+        &self,
+        task: Task<M::Command>,
+        respond: Respond<M>,
+    ) -> Result<(u64, bool), CallError> {
         let now = Instant::now();
         let mut inbox = lock(&self.inbox);
         if inbox.is_closed {
@@ -182,12 +203,7 @@ impl<M: Batched> Sequenced<M> {
         let number = inbox.next_number;
         inbox.next_number += 1;
         inbox.jobs.insert(number, (now, task, respond));
-        let was_woken = replace(&mut inbox.is_woken, true);
-        drop(inbox);
-        if !was_woken {
-            self.waker.wake_by_ref();
-        }
-        Ok(number)
+        Ok((number, !replace(&mut inbox.is_woken, true)))
     }
 }
 
