@@ -2,7 +2,7 @@
 
 mod log;
 mod properties;
-mod world;
+mod system;
 
 use quorate_checker::check::{Bounds, Suite, nodes};
 use quorate_checker::prelude::*;
@@ -11,10 +11,10 @@ use quorate_machine::Never;
 use quorate_sequencer::{Fault, Stage};
 
 use properties::{FRESH, IN_ORDER, ONCE, REFUSED, model, resending, sharing, taking_effect_late};
-use world::{Reply, World};
+use system::{Reply, System};
 
-type WorldBounds = Bounds<World, Never>;
-type Model = ClusterModel<Variant<World>, NoGhost>;
+type SystemBounds = Bounds<System, Never>;
+type Model = ClusterModel<Variant<System>, NoGhost>;
 
 pub(crate) fn suite() -> Suite {
     let summary = "no protocol, but the rules by which the server batches and orders commands";
@@ -25,24 +25,24 @@ pub(crate) fn suite() -> Suite {
 }
 
 /// Each script has the pipelines of one connection, with `W` for a write and `R` for a read.
-fn clients(scripts: &'static [&'static str], faults_max: u8) -> WorldBounds {
-    nodes(1).set(move |world: &mut World| {
-        world.scripts = scripts;
-        world.faults_max = faults_max;
+fn clients(scripts: &'static [&'static str], faults_max: u8) -> SystemBounds {
+    nodes(1).set(move |system: &mut System| {
+        system.scripts = scripts;
+        system.faults_max = faults_max;
     })
 }
 
-fn one_pipeline() -> WorldBounds {
+fn one_pipeline() -> SystemBounds {
     clients(&["WWR W R"], 2)
 }
 
-fn two_readers() -> WorldBounds {
+fn two_readers() -> SystemBounds {
     clients(&["W R", "R"], 1)
 }
 
 /// A protocol that takes one command at a time, and cannot end a write whose outcome is unknown.
-fn without_sessions() -> WorldBounds {
-    clients(&["WWW"], 3).set(|world| world.can_settle = false)
+fn without_sessions() -> SystemBounds {
+    clients(&["WWW"], 3).set(|system| system.can_settle = false)
 }
 
 fn models(suite: &mut Suite) {
@@ -56,7 +56,7 @@ fn models(suite: &mut Suite) {
     table.holds("shared-reads", two_readers());
     table
         .holds("without-sessions", without_sessions())
-        .with(|model| resending(model).never(kind!(fire world::Step::Confirm)));
+        .with(|model| resending(model).never(kind!(fire system::Step::Confirm)));
     table
         .holds("two-faults", clients(&["W W", "W"], 2))
         .with(|model| resending(taking_effect_late(sharing(model))))
@@ -70,7 +70,7 @@ fn bugs(suite: &mut Suite) {
             "joins-read-index",
             "reads join a read index that is already under way",
         )
-        .changes("Sequencer::submit")
+        .changes("sequencer::Sequencer::submit")
         .after_step(|node| {
             let sequencer = &mut node.state.volatile.sequencer;
             if !sequencer.reading.is_empty() {
@@ -83,7 +83,7 @@ fn bugs(suite: &mut Suite) {
             "goes-on-after-refusal",
             "the rest of a pipeline runs after TRYAGAIN",
         )
-        .changes("Pipeline::on_fault")
+        .changes("pipeline::Pipeline::on_fault")
         .after_step(|node| {
             for connection in &mut node.state.volatile.connections {
                 if connection.pipeline.stage == Stage::Holding(Fault::Refused) {
@@ -98,7 +98,7 @@ fn bugs(suite: &mut Suite) {
             "tryagain-without-pause",
             "TRYAGAIN is sent while the pipeline is still arriving",
         )
-        .changes("Pipeline::on_ending")
+        .changes("pipeline::Pipeline::on_ending")
         .after_step(|node| node.state.volatile.reword(Reply::Reworded, Reply::TryAgain))
         .breaks(ONCE, one_pipeline());
     table
@@ -106,7 +106,7 @@ fn bugs(suite: &mut Suite) {
             "unknown-as-tryagain",
             "a write that has timed out is reported as refused",
         )
-        .changes("Sequencer::on_outcome")
+        .changes("sequencer::Sequencer::on_outcome")
         .after_step(|node| node.state.volatile.reword(Reply::Unknown, Reply::TryAgain))
         .breaks(REFUSED, one_pipeline());
     table
@@ -114,7 +114,7 @@ fn bugs(suite: &mut Suite) {
             "does-not-settle",
             "the next command follows an unknown outcome at once",
         )
-        .changes("Pipeline::next")
+        .changes("pipeline::Pipeline::next")
         .after_step(|node| {
             for connection in &mut node.state.volatile.connections {
                 connection.pipeline.is_in_doubt = false;
@@ -126,7 +126,7 @@ fn bugs(suite: &mut Suite) {
             "forgets-doubt",
             "a request counts as settled once it has any outcome",
         )
-        .changes("Sequencer::on_outcome")
+        .changes("sequencer::Sequencer::on_outcome")
         .after_step(|node| {
             for session in &mut node.state.volatile.sequencer.sessions {
                 session.unsettled.take_if(|_| session.under_way.is_none());
@@ -138,7 +138,7 @@ fn bugs(suite: &mut Suite) {
             "closes-after-unknown",
             "a connection whose input does not pause is closed",
         )
-        .changes("Pipeline::on_ending")
+        .changes("pipeline::Pipeline::on_ending")
         .after_step(|node| {
             for connection in &mut node.state.volatile.connections {
                 connection.is_closed |= connection.pipeline.stage == Stage::AwaitingPause;

@@ -4,8 +4,8 @@
 use quorate_checker::prelude::*;
 
 use super::log::Command;
-use super::world::{Reply, Step, Volatile, World};
-use super::{Model, WorldBounds};
+use super::system::{Reply, Step, System, Volatile};
+use super::{Model, SystemBounds};
 
 pub(super) const ONCE: Property = Property {
     name: "a command takes effect at most once",
@@ -25,21 +25,21 @@ pub(super) const REFUSED: Property = Property {
     meaning: "A write that is acknowledged has taken effect, and one that is refused never does.",
 };
 
-pub(super) fn model(bounds: &WorldBounds) -> Model {
-    let world = World {
+pub(super) fn model(bounds: &SystemBounds) -> Model {
+    let system = System {
         scripts: &[],
         faults_max: 0,
         can_settle: true,
     };
-    let World {
+    let System {
         scripts,
         faults_max,
         can_settle,
-    } = bounds.configured(world.clone());
+    } = bounds.configured(system.clone());
     let mut model = bounds
         .model(
             NoGhost,
-            |_| bounds.variant(world.clone()),
+            |_| bounds.variant(system.clone()),
             |_, _| Vec::new(),
         )
         .simulates(&format!(

@@ -19,7 +19,7 @@ use super::log::{Command, Log};
 const COMMANDS_MAX: usize = 2;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct World {
+pub(crate) struct System {
     pub(crate) scripts: &'static [&'static str],
     /// The limit on the refusals, timeouts and partly executed requests together.
     pub(crate) faults_max: u8,
@@ -198,7 +198,7 @@ impl Connection {
     }
 }
 
-impl World {
+impl System {
     /// The letter at this place of a client's script. A space ends a pipeline, and the script.
     fn letter(&self, client: u8, place: u8) -> u8 {
         let script = self.scripts[usize::from(client)].as_bytes();
@@ -250,7 +250,8 @@ impl World {
         let connection = &mut state.connections[usize::from(client)];
         let is_refused = matches!(connection.replies.first(), Some((_, Reply::TryAgain)));
         if connection.is_closed {
-            (connection.pipeline, connection.is_closed) = (self.pipeline(), false);
+            connection.pipeline = self.pipeline();
+            connection.is_closed = false;
             connection.input.clear();
         } else if !is_refused {
             connection.start = connection.next + 1;
@@ -383,7 +384,7 @@ impl Step {
     }
 }
 
-impl Machine for World {
+impl Machine for System {
     type Call = Never;
     type Message = Never;
     type Timer = Step;
