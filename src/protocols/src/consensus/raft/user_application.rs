@@ -20,6 +20,7 @@
 //! that can express it.
 
 mod effects;
+mod instruction;
 mod packed;
 mod snapshots;
 
@@ -40,10 +41,12 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::local::Local;
 use super::state_machine::{AnyReply, AnyState, Loaded, load, oldest, upgrade};
-use super::{Application, Encoded, Index, Piece, Pieces, Position, StateMachine, Store, Term};
+use super::{Application, Encoded, Index, Piece, Pieces, Position, StateMachine, Store};
 use crate::values::bytes::Bytes;
 use crate::values::kv::{BATCH_REPLY_BYTES_MAX, Digest, GROUP_REPLY_BYTES, Record};
 pub use effects::Effects;
+use instruction::forms_bytes;
+pub use instruction::{Applied, GROUP_BYTES, Instruction};
 pub use packed::Packed;
 use quorate_machine::Codec;
 use quorate_machine::encoding::{Undecodable, Unencodable};
@@ -52,8 +55,6 @@ use snapshots::{Incoming, Pace, SnapshotFault};
 
 /// The longest command that a session keeps beside its reply, in bytes.
 const KEPT_COMMAND_BYTES_MAX: usize = 1024;
-/// An upper bound on the encoded size of an [`Instruction::Group`], besides its commands.
-pub const GROUP_BYTES: usize = 50;
 
 /// The way in which a [`UserApplication`] runs the code of its state machine. Only a crate with
 /// `std` can catch a panic, so the server brings a guard of its own.
@@ -137,77 +138,6 @@ enum Content {
 /// A state that the latest snapshot shares until the next command.
 #[derive(Clone)]
 struct Shared(Arc<dyn AnyState>);
-
-/// The content of a log entry, or a read.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(bound = "")]
-pub enum Instruction<S: StateMachine> {
-    /// A client's command.
-    Command(Encoded<S::Command>),
-    /// Converts the state to this version, unless it has that or a later one.
-    Upgrade(u32),
-    /// Executes these commands in order, until their replies exceed [`BATCH_REPLY_BYTES_MAX`].
-    Batch(Vec<Encoded<S::Command>>),
-    /// A larger batch, whose reply tells its place in the log.
-    Group {
-        /// These are executed in order, until their replies exceed [`GROUP_REPLY_BYTES`].
-        commands: Packed<Encoded<S::Command>>,
-        /// If there is one, nothing is executed unless a leader of this term has logged the group.
-        term: Option<Term>,
-    },
-}
-
-/// The reply to an [`Instruction`].
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(bound = "")]
-pub enum Applied<S: StateMachine> {
-    /// The reply of the state machine.
-    Reply(Encoded<S::Reply>),
-    /// An upgrade or a membership change is complete.
-    Done,
-    /// The request id was already used for another command. See [`Application::CONFLICT`].
-    Conflict,
-    /// See [`Application::FORGOTTEN`].
-    Forgotten,
-    /// The command has no form for this version, which the state has. Nothing changed.
-    OtherVersion(u32),
-    /// The command was sent as a read, because it changes nothing in the state of the member that
-    /// took it. In the leader's state it is not a read. Nothing changed, and the client may try
-    /// again.
-    NotARead,
-    /// The command was a read, and has failed for this reason. Nothing changed.
-    ReadFailed(String),
-    /// The command was executed, but its reply cannot be encoded. The reason is left out, because
-    /// sessions keep replies, and its text differs between builds.
-    ReplyLost,
-    /// A reply as a session keeps it, with the command that got it. No client gets this.
-    Kept(Encoded<S::Command>, Box<Self>),
-    /// The replies to the first commands of a batch. The other commands were not executed.
-    Batch(Vec<Self>),
-    /// The index of a group's entry, and the replies to its first commands.
-    Group(Index, Packed<Self>),
-    /// The command was meant for another term than this one, in which it was logged. Nothing
-    /// changed.
-    OtherTerm(Term),
-}
-
-impl<T> Encoded<T> {
-    /// An upper bound on the size of this command in an [`Instruction`], in bytes.
-    pub fn bytes(&self) -> usize {
-        forms_bytes(&self.forms) + forms_bytes(&self.initial_states) + 40
-    }
-}
-
-impl<S: StateMachine> Instruction<S> {
-    fn commands(&self) -> Vec<Encoded<S::Command>> {
-        match self {
-            Self::Command(command) => [command.clone()].into(),
-            Self::Batch(commands) => commands.clone(),
-            Self::Group { commands, .. } => commands.items().collect(),
-            Self::Upgrade(_) => Vec::new(),
-        }
-    }
-}
 
 impl<S: StateMachine, G: Guard> UserApplication<S, G> {
     /// The earliest version that this program can execute. The latest is `S::VERSION`.
@@ -420,10 +350,7 @@ impl<S: StateMachine, G: Guard> UserApplication<S, G> {
             if let Some(Applied::Reply(reply)) = &applied {
                 bytes += forms_bytes(&reply.forms);
             }
-            flags.push(matches!(
-                applied,
-                Some(Applied::Reply(_) | Applied::ReplyLost)
-            ));
+            flags.push(applied.as_ref().is_some_and(Applied::is_executed));
             applied
         });
         let replies: Packed<_> = replies.collect();
@@ -468,8 +395,11 @@ impl<S: StateMachine, G: Guard> Application for UserApplication<S, G> {
         let index = position.index;
         match instruction {
             Instruction::Command(command) => {
-                let replies = self.apply_all(index, [command], 0);
-                replies.items().next().unwrap_or(Applied::ReplyLost)
+                let applied = self.apply(command);
+                let reply = Packed::<Applied<S>>::of([&applied]);
+                let flags = [applied.is_executed()].into();
+                self.effects.0.note(index, flags, reply.bytes);
+                applied
             }
             Instruction::Upgrade(version) => {
                 self.upgrade(*version);
@@ -630,11 +560,6 @@ fn form_digests<T>(command: &Encoded<T>) -> impl Iterator<Item = Digest> {
     command.forms.iter().map(|(_, bytes)| Digest::of(bytes))
 }
 
-/// An upper bound on the encoded size of these versions with their bytes.
-fn forms_bytes(forms: &[(u32, Bytes)]) -> usize {
-    forms.iter().map(|(_, bytes)| bytes.len() + 11).sum()
-}
-
 impl<S, G> Default for UserApplication<S, G> {
     fn default() -> Self {
         Self {
@@ -706,20 +631,6 @@ impl<S, G> Debug for UserApplication<S, G> {
     }
 }
 
-impl<S: StateMachine> Debug for Instruction<S> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Command(command) => command.fmt(f),
-            Self::Upgrade(version) => write!(f, "upgrade to version {version}"),
-            Self::Batch(_) | Self::Group { term: None, .. } => self.commands().fmt(f),
-            Self::Group {
-                commands,
-                term: Some(term),
-            } => write!(f, "{commands:?} in term {}", term.0),
-        }
-    }
-}
-
 impl Debug for Shared {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
@@ -765,6 +676,7 @@ mod tests {
     use quorate_machine::encoding::{decode, encode};
     use quorate_machine::{Data, state};
 
+    use super::super::Term;
     use super::*;
 
     /// Like an `im::HashMap`, this is ordered and hashed in the order of its iteration, which
