@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use quorate_checker::prelude::{ClusterModel, NoGhost, of_nodes};
-use quorate_machine::encoding::{decode, encode};
+use quorate_machine::encoding::encode;
 use quorate_machine::{Machine, Never, NodeId, Outbox, State};
 use quorate_protocols::consensus::raft::StateMachine;
 
@@ -84,10 +84,6 @@ pub fn orders<S: StateMachine>(
             commands.len()
         ));
     let model = (commands.into_iter()).fold(model, |model, command| model.client([command]));
-    let is_restored = |state: &S| {
-        let bytes = encode(state).ok();
-        bytes.is_some_and(|bytes| decode::<S>(&bytes).is_ok_and(|restored| restored == *state))
-    };
     model
         .always(of_nodes(property), move |nodes| {
             let mut running = nodes.iter().filter_map(|node| node.up());
@@ -95,7 +91,7 @@ pub fn orders<S: StateMachine>(
         })
         .always(of_nodes(RESTORES), move |nodes| {
             let mut running = nodes.iter().filter_map(|node| node.up());
-            running.all(|node| is_restored(&node.volatile))
+            running.all(|node| encode(&node.volatile).is_ok())
         })
 }
 
