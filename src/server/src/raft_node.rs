@@ -10,10 +10,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::{fmt, thread};
 
 use quorate_machine::{NodeId, State};
-use quorate_protocols::consensus::raft::{Encoded, Guard as _, StateMachine, Term};
+use quorate_protocols::consensus::raft::{Applied, Encoded, Guard as _, StateMachine, Term};
 use quorate_roster::{Limits, Patience, Step};
 use quorate_udp::{CallError, Handle, Options, PublicKey, StartError, Stop};
-use tokio::select;
 use tokio::sync::{oneshot, watch};
 
 use crate::config::{Config, ConfigError, embedded_peer};
@@ -106,7 +105,7 @@ impl<S: StateMachine> RaftNode<S> {
         let status = status::watch(&handle)?;
         let members = Arc::new(members);
         Ok(Self(Arc::new(Shared {
-            sequenced: Sequenced::attach(&handle),
+            sequenced: Sequenced::attach(&handle, None),
             watchdog: Watchdog::start(handle.call_timeout()).map_err(StartError::from)?,
             handle,
             members,
@@ -202,10 +201,18 @@ impl<S: StateMachine> RaftNode<S> {
         command: &S::Command,
         order: impl FnOnce(Encoded<S::Command>) -> Order<S>,
     ) -> Result<(Position, S::Reply), RaftError> {
-        self.require_membership()?;
         let order = order(Encoded::command::<S>(command)?);
-        let outcome =
-            state_machine::call_until(&self.0.sequenced, self.0.watchdog.deadline(), order);
+        self.submit(order, state_machine::reply).await
+    }
+
+    async fn submit<T: Send + 'static>(
+        &self,
+        order: Order<S>,
+        convert: fn(Applied<S>) -> Result<T, RaftError>,
+    ) -> Result<(Position, T), RaftError> {
+        self.require_membership()?;
+        let deadline = self.0.watchdog.deadline();
+        let outcome = state_machine::call_until(&self.0.sequenced, deadline, order, convert);
         outcome.await.map_err(|error| self.explained(error))
     }
 
@@ -295,13 +302,9 @@ impl<S: StateMachine> RaftNode<S> {
     ///
     /// If this program lacks the version, or as for [`RaftNode::call`].
     pub async fn upgrade(&self, version: u32) -> Result<(), RaftError> {
-        let request = state_machine::upgrade_request(version)?;
-        self.require_membership()?;
-        let applied = select! {
-            applied = self.0.handle.call(request) => applied,
-            () = self.0.watchdog.deadline() => Err(CallError::Unknown),
-        };
-        state_machine::upgraded(applied.map_err(|error| self.explained(error.into()))?)
+        state_machine::require_version::<S>(version)?;
+        let upgrade = self.submit(Order::Upgrade(version), state_machine::upgraded);
+        upgrade.await.map(drop)
     }
 
     fn require_membership(&self) -> Result<(), RaftError> {

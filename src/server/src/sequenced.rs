@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::future::pending;
 use std::iter::from_fn;
 use std::mem::{replace, take};
+use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 use std::time::{Duration, Instant};
@@ -12,9 +13,9 @@ use quorate_machine::State;
 use quorate_machine::protocol::Calls;
 use quorate_sequencer::{Answer, Limits, Outcome, Output, Sequencer, Ticket, Work};
 use quorate_udp::{Batch, Batcher, CallError, Handle};
-use tokio::select;
 use tokio::sync::oneshot;
 use tokio::task::yield_now;
+use tokio::{runtime, select};
 
 /// The limits on an entry of Raft with several commands. The replies to this many increments fit
 /// one group.
@@ -33,7 +34,7 @@ const JOBS_PER_LOCK: usize = 32;
 pub(crate) trait Batched: Calls<Request: Send, Reply: Send> {
     type Command: Send;
     /// The reply to one command.
-    type Result;
+    type Result: Send;
     type Error: From<CallError> + Send;
 
     const LIMITS: Limits;
@@ -135,7 +136,8 @@ impl Drop for WakeOnDrop<'_> {
 }
 
 impl<M: Batched> Sequenced<M> {
-    pub(crate) fn attach(node: &Handle<M>) -> Self {
+    /// If all callers run on one runtime, pass it as `callers`.
+    pub(crate) fn attach(node: &Handle<M>, callers: Option<runtime::Handle>) -> Self {
         let inbox = Arc::new(Mutex::new(Inbox {
             jobs: BTreeMap::new(),
             next_number: 0,
@@ -146,18 +148,37 @@ impl<M: Batched> Sequenced<M> {
             inbox: Arc::clone(&inbox),
             sequencer: Sequencer::new(M::LIMITS),
             first_client: fastrand::u64(..),
-            wait_max: node.call_timeout() / 4 * 3,
+            wait_max: node.wait_max(),
+            callers,
         });
         Self { inbox, waker }
     }
 
-    /// Runs a job, and then `end` on the node's thread.
+    /// Runs a job, and then `end`. If that gets the state, it runs on the node's thread.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         task: Task<M::Command>,
         end: impl FnOnce(Done<'_, M>) -> T + Send + 'static,
     ) -> Result<T, M::Error> {
         self.run_until(pending(), task, end).await
+    }
+
+    /// Runs a job of commands. If `end` finds that none was executed, this runs the first one
+    /// alone, which `first` gets from what [`Batched::request`] has left of them.
+    pub(crate) async fn execute<T: Send + 'static>(
+        &self,
+        deadline: impl Future<Output = ()>,
+        commands: Vec<M::Command>,
+        first: impl FnOnce(Vec<M::Command>) -> Result<M::Command, M::Error>,
+        end: impl Fn(Done<'_, M>) -> (Option<T>, Vec<M::Command>) + Copy + Send + 'static,
+    ) -> Result<Option<T>, M::Error> {
+        let mut deadline = pin!(deadline);
+        let all = self.run_until(&mut deadline, Task::Commands(commands), end);
+        let retry = match all.await? {
+            (None, left) => Task::Retry(first(left)?),
+            (executed, _) => return Ok(executed),
+        };
+        Ok(self.run_until(deadline, retry, end).await?.0)
     }
 
     /// Like [`Sequenced::run`], but gives up at the `deadline`, even if the node's disk hangs.
@@ -212,8 +233,11 @@ struct Driver<M: Batched> {
     sequencer: Sequencer<Job<M>>,
     /// The id of session 0. Random ids differ between nodes and restarts without coordination.
     first_client: u64,
-    /// A job that began any later would most likely end with an unknown outcome.
+    /// A job that has waited in the inbox for longer is refused.
     wait_max: Duration,
+    /// The runtime that answers the jobs of a log entry. Each answer from the node's thread would
+    /// take a system call, and would wake that runtime before the others are ready.
+    callers: Option<runtime::Handle>,
 }
 
 impl<M: Batched> Driver<M> {
@@ -326,18 +350,29 @@ impl<M: Batched> Batcher<M> for Driver<M> {
             Err(CallError::Unknown) => (Outcome::Unknown, CallError::Refused, (0, Vec::new())),
             Err(refusal) => (Outcome::Refused, refusal, (0, Vec::new())),
         };
-        let mut results = results.into_iter();
-        for (job, answer) in self.sequencer.on_outcome(ticket, outcome) {
-            (job.respond)(match answer {
-                Answer::Executed(start, end) => Ok(Done::Executed {
-                    position: (index, start),
-                    replies: results.by_ref().take(end - start).collect(),
-                    commands: job.commands,
-                }),
-                Answer::Ready => Ok(Done::Ready(state, job.commands)),
-                Answer::Refused => Err(refusal.into()),
-                Answer::Unknown => Err(CallError::Unknown.into()),
-            });
+        let answers = self.sequencer.on_outcome(ticket, outcome);
+        let is_shared_entry = ticket != Ticket::ReadIndex && answers.len() > 1;
+        let respond = move |state: Option<&State<M>>| {
+            let mut results = results.into_iter();
+            for (job, answer) in answers {
+                (job.respond)(match answer {
+                    Answer::Executed(start, end) => Ok(Done::Executed {
+                        position: (index, start),
+                        replies: results.by_ref().take(end - start).collect(),
+                        commands: job.commands,
+                    }),
+                    Answer::Ready => {
+                        let state = state.expect("only a read index makes a job ready");
+                        Ok(Done::Ready(state, job.commands))
+                    }
+                    Answer::Refused => Err(refusal.into()),
+                    Answer::Unknown => Err(CallError::Unknown.into()),
+                });
+            }
+        };
+        match &self.callers {
+            Some(callers) if is_shared_entry => drop(callers.spawn(async { respond(None) })),
+            _ => respond(Some(state)),
         }
         !had_room || self.sequencer.has_waiting_jobs()
     }

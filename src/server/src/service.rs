@@ -15,6 +15,7 @@ use quorate_udp::{CallError, Deployment, Handle};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use tokio::runtime;
 
 pub use crate::call_parser::Words;
 pub use crate::failure::Failure;
@@ -235,11 +236,12 @@ impl<M: Machine> Served<M> {
         F: AsyncFn(&Sequenced<M>, &[Command]) -> Replies + Send + Sync + 'static,
     {
         let sequenced = Arc::new(OnceLock::new());
+        let attach = |node: &_| Sequenced::attach(node, runtime::Handle::try_current().ok());
         let same = Arc::clone(&sequenced);
         let settle: Settle<M> = Box::new(move |node| {
             let sequenced = Arc::clone(&same);
             Box::pin(async move {
-                let sequenced = sequenced.get_or_init(|| Sequenced::attach(node));
+                let sequenced = sequenced.get_or_init(|| attach(node));
                 let settled = sequenced.run(sequenced::Task::Settle, |_| ()).await;
                 settled.map_err(|_| CallError::Refused.into())
             })
@@ -248,7 +250,7 @@ impl<M: Machine> Served<M> {
             commands_max: M::LIMITS.commands,
             settle: Some(settle),
             ..Self::batched(deployment, async move |node, commands| {
-                execute(sequenced.get_or_init(|| Sequenced::attach(node)), commands).await
+                execute(sequenced.get_or_init(|| attach(node)), commands).await
             })
         }
     }

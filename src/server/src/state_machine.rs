@@ -121,15 +121,12 @@ pub async fn execute<S: StateMachine, G: Guard>(
 ///
 /// If this program lacks the version, or as for [`call`]. An upgrade can safely be repeated.
 pub fn upgrade<S: StateMachine>(node: &Handle<Replicated<S>>, version: u32) -> Result<(), Failure> {
-    Ok(upgraded(node.call(upgrade_request(version)?).wait()?)?)
-}
-
-pub(crate) fn upgrade_request<S: StateMachine>(version: u32) -> Result<Requested<S>, RaftError> {
     require_version::<S>(version)?;
-    Ok(Request::Command(Instruction::Upgrade(version)))
+    let request = Request::Command(Instruction::Upgrade(version));
+    Ok(upgraded(node.call(request).wait()?)?)
 }
 
-fn require_version<S: StateMachine>(version: u32) -> Result<(), RaftError> {
+pub(crate) fn require_version<S: StateMachine>(version: u32) -> Result<(), RaftError> {
     let oldest = UserApplication::<S>::oldest_version();
     let latest = S::VERSION;
     if !(oldest..=latest).contains(&version) {
@@ -212,7 +209,7 @@ fn admit<S: StateMachine, G: Guard>(
     }
 }
 
-fn reply<S: StateMachine>(applied: Applied<S>) -> Result<S::Reply, RaftError> {
+pub(crate) fn reply<S: StateMachine>(applied: Applied<S>) -> Result<S::Reply, RaftError> {
     match applied {
         Applied::Reply(encoded) => encoded.reply::<S>().ok_or(RaftError::ReplyLost),
         Applied::Kept(_, kept) => reply(*kept),

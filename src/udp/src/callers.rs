@@ -96,6 +96,11 @@ pub(crate) struct Callers<M: Machine> {
     batcher: Option<Box<dyn AnyBatcher<M>>>,
 }
 
+/// See [`Handle::wait_max`](crate::Handle::wait_max).
+pub(crate) fn wait_max(call_timeout: Duration) -> Duration {
+    call_timeout / 4 * 3
+}
+
 impl<M: Machine> Drop for Callers<M> {
     fn drop(&mut self) {
         self.queue.close();
@@ -153,9 +158,8 @@ impl<M: Machine> Callers<M> {
             && self.in_progress_bytes + self.abandoned.bytes + bytes < IN_PROGRESS_BYTES_MAX
     }
 
-    /// A request that began any later would most likely end with an unknown outcome.
     fn end_of_wait(&self, arrived_at: Duration) -> Duration {
-        arrived_at.saturating_add(self.timeout / 4 * 3)
+        arrived_at.saturating_add(wait_max(self.timeout))
     }
 
     /// Returns the new and the repeated client requests for the machine.

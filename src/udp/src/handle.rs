@@ -117,6 +117,12 @@ impl<M: Machine> Handle<M> {
         self.call_timeout
     }
 
+    /// The longest time for which a client request waits for its turn. One that began any later
+    /// would most likely end with an unknown outcome.
+    pub fn wait_max(&self) -> Duration {
+        crate::callers::wait_max(self.call_timeout)
+    }
+
     /// Makes a client request, which takes effect at most once. If the node is busy, the request
     /// waits for its turn.
     ///

@@ -1,5 +1,6 @@
 //! Clients' commands on a store that executes the [`Operation`]s of the key-value state machine.
 
+use std::future::pending;
 use std::sync::Arc;
 
 use quorate_protocols::values::kv::{Operation, Presence, Reply};
@@ -7,7 +8,7 @@ use serde::Deserialize;
 
 use crate::failure::Failure;
 use crate::pipeline::{Command, Replies, failed, parse, parse_batch};
-use crate::sequenced::{Batched, Done, Sequenced, Task};
+use crate::sequenced::{Batched, Done, Sequenced};
 use crate::service::{Json, KeyCommand, KeyReply};
 
 /// An operation that `CALL` takes: any but a batch, which a client would take for a transaction.
@@ -66,21 +67,17 @@ where
     M: Batched<Command = Operation, Result = Reply, Error = Failure>,
 {
     let end = |done: Done<'_, M>| match done {
-        Done::Executed { replies, .. } => replies,
-        Done::Ready(..) => Vec::new(),
+        Done::Executed { replies, .. } => ((!replies.is_empty()).then_some(replies), Vec::new()),
+        Done::Ready(..) => (None, Vec::new()),
     };
     let execute = async {
-        let all = Task::Commands(parse_batch(commands, operation)?);
-        match node.run(all, end).await? {
-            replies if replies.is_empty() => {
-                node.run(Task::Retry(operation(&commands[0])?), end).await
-            }
-            replies => Ok(replies),
-        }
+        let all = parse_batch(commands, operation)?;
+        let first = |_| operation(&commands[0]);
+        node.execute(pending(), all, first, end).await
     };
     match execute.await {
         Ok(replies) => {
-            let answered = commands.iter().zip(replies);
+            let answered = commands.iter().zip(replies.unwrap_or_default());
             answered
                 .map(|(command, reply)| answer(command, reply))
                 .collect()

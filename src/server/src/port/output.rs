@@ -76,7 +76,8 @@ pub(super) struct Output {
 }
 
 enum Chunk {
-    /// Replies, with the memory that they take.
+    /// Encoded replies, and the bytes that they count towards the limit of all connections. A value
+    /// that is shared with the store counts as none.
     Replies(Bytes, usize),
     /// The last so many bytes of a run of [`REFUSAL`]s. A run of any length takes no memory, so a
     /// client that reads nothing can still be refused.

@@ -74,7 +74,7 @@ pub(super) struct Socket {
     /// The time within which the client must do what the connection waits for.
     timeout: Duration,
     /// The time by which the client must authenticate, unless it has done so.
-    stranger_deadline: Option<Instant>,
+    auth_deadline: Option<Instant>,
 }
 
 /// The result of [`Socket::await_request`].
@@ -120,21 +120,21 @@ impl Socket {
             has_ended: false,
             output: Output::new(Rc::clone(&shared)),
             timeout,
-            stranger_deadline: port.password.is_some().then(|| now + timeout),
+            auth_deadline: port.password.is_some().then(|| now + timeout),
             shared,
         })
     }
 
     /// Applies the limits of a client that has authenticated, or those of one that has not.
     pub(super) fn set_authenticated(&mut self, is_authenticated: bool) {
-        let deadline = self.stranger_deadline;
-        self.stranger_deadline =
+        let deadline = self.auth_deadline;
+        self.auth_deadline =
             (!is_authenticated).then(|| deadline.unwrap_or(Instant::now() + self.timeout));
     }
 
     /// The next request, if all of it has arrived. It stays until it is [consumed](Self::consume).
     pub(super) fn request(&self) -> Result<Option<Request<'_>>, BadRequest> {
-        let bytes_max = match self.stranger_deadline {
+        let bytes_max = match self.auth_deadline {
             Some(_) => GREETING_BYTES_MAX,
             None => REQUEST_BYTES_MAX,
         };
@@ -188,7 +188,8 @@ impl Socket {
     fn blocked_at(&mut self) -> Option<Instant> {
         let is_full = self.room_ahead() == 0 && !self.has_ended;
         if !is_full || self.read_while_full >= UNBLOCKING_BYTES {
-            (self.full_since, self.read_while_full) = (None, 0);
+            self.full_since = None;
+            self.read_while_full = 0;
         }
         is_full.then(|| *self.full_since.get_or_insert_with(Instant::now) + BLOCKED_TIME)
     }
@@ -273,8 +274,8 @@ impl Socket {
 
     /// True if the client must take replies before more of its commands are executed.
     pub(super) fn is_output_full(&self) -> bool {
-        let is_scarce = self.stranger_deadline.is_some()
-            || self.shared.unsent_bytes.get() >= ALL_UNREAD_BYTES_MAX;
+        let is_scarce =
+            self.auth_deadline.is_some() || self.shared.unsent_bytes.get() >= ALL_UNREAD_BYTES_MAX;
         self.output.len()
             >= if is_scarce {
                 SHORT_BYTES
@@ -310,7 +311,8 @@ impl Socket {
                 read_bytes += bytes;
             }
             if progress == Progress::SentChunk || read_bytes >= SHORT_BYTES {
-                (since, read_bytes) = (None, 0);
+                since = None;
+                read_bytes = 0;
             }
         }
         Ok(true)
@@ -366,7 +368,7 @@ impl Socket {
 
     /// The number of bytes to read while there is still work to do.
     fn room_ahead(&self) -> usize {
-        let has_room = self.stranger_deadline.is_none()
+        let has_room = self.auth_deadline.is_none()
             && self.backlog < BACKLOG_BYTES_MAX
             && self.shared.backlog_bytes.get() < ALL_BACKLOG_BYTES_MAX;
         match SHORT_BYTES.saturating_sub(self.input_bytes()) {
@@ -393,14 +395,11 @@ impl Socket {
         deadline: Option<Instant>,
         room: usize,
     ) -> io::Result<Progress> {
-        let Some(deadline) = deadline.into_iter().chain(self.stranger_deadline).min() else {
+        let Some(deadline) = deadline.into_iter().chain(self.auth_deadline).min() else {
             return self.transfer(room).await;
         };
         // `timeout_at` alone never ends a client whose next bytes are always there.
-        if self
-            .stranger_deadline
-            .is_some_and(|at| at <= Instant::now())
-        {
+        if self.auth_deadline.is_some_and(|at| at <= Instant::now()) {
             return Err(ErrorKind::TimedOut.into());
         }
         timeout_at(deadline, self.transfer(room)).await?

@@ -2,7 +2,6 @@
 //! [`RaftNode`](crate::RaftNode).
 
 use std::future::pending;
-use std::pin::pin;
 
 use quorate_machine::State;
 use quorate_protocols::consensus::raft::server::Request;
@@ -16,7 +15,7 @@ use crate::failure::Failure;
 use crate::pipeline::{Command, Replies, failed, parse, parse_batch};
 use crate::raft_error::RaftError;
 use crate::raft_node::Position;
-use crate::sequenced::{Batched, Done, Plan, RAFT_LIMITS, Sequenced, Task};
+use crate::sequenced::{Batched, Done, Plan, RAFT_LIMITS, Sequenced};
 use crate::service::Json;
 
 /// One thing that a client asks for.
@@ -88,33 +87,22 @@ impl<S: StateMachine> Batched for Replicated<S> {
     }
 }
 
-/// Runs a job, and its first order alone if it has executed none. Returns the position of that
-/// order, and what `convert` makes of the replies on the node's thread.
+/// Runs a job. Returns the position of its first order, and what `convert` makes of the replies.
 async fn run<S: StateMachine, T: Send + 'static>(
     node: &Sequenced<Replicated<S>>,
     deadline: impl Future<Output = ()>,
     orders: Vec<Order<S>>,
-    convert: fn(Vec<Applied<S>>) -> T,
+    convert: impl Fn(Vec<Applied<S>>) -> T + Copy + Send + 'static,
 ) -> Result<(Position, T), RaftError> {
     let end = move |done: Done<'_, Replicated<S>>| {
         let (position, replies, orders) = parts(done);
         // The orders go back in any case, since memory is quickest to free where it was allocated.
-        (
-            position,
-            (!replies.is_empty()).then(|| convert(replies)),
-            orders,
-        )
+        let executed = (!replies.is_empty()).then(|| (position, convert(replies)));
+        (executed, orders)
     };
-    let mut deadline = pin!(deadline);
-    let all = node.run_until(&mut deadline, Task::Commands(orders), end);
-    let (position, replies, _) = match all.await? {
-        (_, None, mut orders) => {
-            let first = Task::Retry(orders.swap_remove(0));
-            node.run_until(deadline, first, end).await?
-        }
-        executed => executed,
-    };
-    Ok((position, replies.ok_or(RaftError::NotARead)?))
+    let first = |mut orders: Vec<_>| Ok(orders.swap_remove(0));
+    let executed = node.execute(deadline, orders, first, end).await?;
+    executed.ok_or(RaftError::NotARead)
 }
 
 fn parts<S: StateMachine>(
@@ -142,13 +130,14 @@ fn parts<S: StateMachine>(
     }
 }
 
-/// Executes one command.
-pub(crate) async fn call_until<S: StateMachine>(
+/// Executes one order. Returns its position, and what `convert` makes of its reply.
+pub(crate) async fn call_until<S: StateMachine, T: Send + 'static>(
     node: &Sequenced<Replicated<S>>,
     deadline: impl Future<Output = ()>,
     order: Order<S>,
-) -> Result<(Position, S::Reply), RaftError> {
-    let only = |mut replies: Vec<_>| reply(replies.swap_remove(0));
+    convert: fn(Applied<S>) -> Result<T, RaftError>,
+) -> Result<(Position, T), RaftError> {
+    let only = move |mut replies: Vec<_>| convert(replies.swap_remove(0));
     let (position, reply) = run(node, deadline, vec![order], only).await?;
     Ok((position, reply?))
 }
