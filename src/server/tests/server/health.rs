@@ -113,6 +113,8 @@ fn a_follower_that_has_lost_its_last_entries_fails_status() {
     eventually("it is read", || cluster.request(id, "GET a").ok());
     cluster.kill(id);
     copy(&cluster, "copy", &directory);
+    // A node that has stalled holds each read for this long.
+    cluster.edit(id, |config| config.call_timeout_ms = 2_000);
     cluster.serve(id);
     let stalled = format!("n{id}: it has applied");
     eventually("the loss is reported, or a new leader repairs it", || {

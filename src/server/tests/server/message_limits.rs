@@ -37,13 +37,14 @@ fn pbft_paper_replaces_its_primary_for_its_last_request_and_then_says_that_it_is
     }
     cluster.expect("status --config c/n1.toml", 0, "");
     cluster.kill(0);
-    // On a slow machine the view change outlasts the request's timeout. The counter tells.
+    // On a slow machine the view change outlasts the request's timeout, so the counter tells. Two
+    // replicas make a result. The third may have timed out again, and then waits for a later view.
     let last = cluster.request(1, "CALL Add 1");
     assert!(matches!(last, Ok(_) | Err(Failure::Unknown(_))), "{last:?}");
     eventually("the last request is executed", || {
         let status = cluster.command("status --config c/n1.toml").output();
         let errors = String::from_utf8(status.unwrap().stderr).unwrap();
-        (errors.matches("its counter is 149").count() == 3).then_some(())
+        (errors.matches("its counter is 149").count() >= 2).then_some(())
     });
     cluster.serve(0);
     cluster.expect("status --config c/n1.toml", 1, "n1: the log is full");
