@@ -3,6 +3,8 @@
 # crates. Prints the costs.
 #
 #   run.sh            builds in a temporary folder, and follows the tutorial there
+#   run.sh --build FOLDER
+#                     only builds, and leaves the copy of the examples in FOLDER/ours
 #   run.sh --tests    also runs the examples' own tests, and the tutorial's slow commands
 #   run.sh --compare  also measures quorate's own search, and the same lock server with stateright
 #                     alone, as a `Model` and as actors
@@ -114,8 +116,13 @@ case $mode in
     fi
     if is_comparing; then compare; fi
     ;;
+--build)
+    mkdir "$2"
+    folder=$(realpath "$2")
+    build
+    ;;
 *)
-    echo "usage: run.sh [--tests | --compare]" >&2
+    echo "usage: run.sh [--build FOLDER | --tests | --compare]" >&2
     exit 2
     ;;
 esac
