@@ -2,14 +2,19 @@
 
 use std::marker::PhantomData;
 use std::ops::Range;
+use std::process::ExitCode;
 use std::time::Duration;
 
-use quorate_checker::prelude::{ClusterModel, NoGhost, of_nodes};
+use quorate_checker::check::Check;
+use quorate_checker::cli;
+use quorate_checker::explanation::Holds;
+use quorate_checker::prelude::{ClusterModel, NoGhost, of_nodes, require};
 use quorate_machine::encoding::encode;
 use quorate_machine::{Machine, Never, NodeId, Outbox, State};
 use quorate_protocols::consensus::raft::StateMachine;
 
 use super::RESTORES;
+use crate::program::Main;
 
 /// The one node of an [`orders`] model. Its state is the state machine, and its events are the
 /// replies.
@@ -47,6 +52,7 @@ impl<S: StateMachine> Machine for Applying<S> {
 
 /// A model that applies `commands` in every order, each at most once. Every state on the way must
 /// satisfy `holds`, which the verdict calls `property`, and a snapshot must restore it unchanged.
+/// `holds` returns a `bool`, or the result of `require!`.
 ///
 /// Raft gives all members one order, so this is enough to find a mistake in `apply`. The trace of a
 /// violation shows only commands, replies and states. Orders that lead to equal states are searched
@@ -71,10 +77,10 @@ impl<S: StateMachine> Machine for Applying<S> {
 /// orders([5, -3, -4, 2], "the stock is never negative", |stock: &Stock| stock.0 >= 0)
 ///     .assert_holds();
 /// ```
-pub fn orders<S: StateMachine>(
+pub fn orders<S: StateMachine, H: Holds>(
     commands: impl IntoIterator<Item = S::Command>,
     property: &'static str,
-    holds: impl Fn(&S) -> bool + Send + Sync + 'static,
+    holds: impl Fn(&S) -> H + Send + Sync + 'static,
 ) -> ClusterModel<Applying<S>, NoGhost> {
     let commands: Vec<_> = commands.into_iter().collect();
     let model = ClusterModel::new("orders", vec![Applying(PhantomData)], NoGhost)
@@ -87,12 +93,20 @@ pub fn orders<S: StateMachine>(
     model
         .always(of_nodes(property), move |nodes| {
             let mut running = nodes.iter().filter_map(|node| node.up());
-            running.all(|node| holds(&node.volatile))
+            running.all(|node| holds(&node.volatile).holds())
         })
         .always(of_nodes(RESTORES), move |nodes| {
             let mut running = nodes.iter().filter_map(|node| node.up());
-            running.all(|node| encode(&node.volatile).is_ok())
+            let fault = running.find_map(|node| encode(&node.volatile).err());
+            fault.map_or(Ok(()), |fault| require!(false, "{fault}"))
         })
+}
+
+/// The program has only the checker's commands, since the model has nothing to deploy.
+impl<S: StateMachine> Main for ClusterModel<Applying<S>, NoGhost> {
+    fn main_with(self, others: impl IntoIterator<Item = Check>) -> ExitCode {
+        cli::Main::main_with(self, others)
+    }
 }
 
 #[cfg(test)]
@@ -148,6 +162,13 @@ mod tests {
             queue.0 != [4, 3, 2, 1]
         })
         .assert_holds();
+    }
+
+    #[test]
+    #[should_panic(expected = "it holds [2, 1]")]
+    fn a_rule_can_say_why_it_is_false() {
+        let is_sorted = |Queue(items): &Queue| require!(items.is_sorted(), "it holds {items:?}");
+        orders(1..=2, "sorted", is_sorted).assert_holds();
     }
 
     #[test]
