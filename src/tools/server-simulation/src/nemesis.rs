@@ -34,10 +34,11 @@ const IDLE_PARTITIONS_MAX: u64 = 10;
 
 /// Runs a program's nodes as processes on this host, and makes requests at their client ports.
 ///
-/// It kills one node or all with SIGKILL, pauses a node with SIGSTOP, and partitions the network.
-/// A run passes if the replies fit the workload's model, the requests of a pipeline take effect in
-/// their order and not after the first was refused, no node ends by itself, and every client
-/// completes five requests after each fault. However short it is, it has each kind of fault.
+/// It kills one node or all with SIGKILL, pauses a node with SIGSTOP, slows the link to a node, and
+/// partitions the network. A run passes if the replies fit the workload's model, the requests of a
+/// pipeline take effect in their order and not after the first was refused, no node ends by itself,
+/// and every client completes five requests after each fault. However short it is, it has each kind
+/// of fault.
 ///
 /// A killed process loses nothing that it has written, so only the
 /// [`Simulation`](crate::Simulation) can find a missing flush.
@@ -93,9 +94,17 @@ enum Fault {
     KillAll,
     Pause,
     Partition,
+    /// A node lags behind the others while it still serves, which is when reads can be stale.
+    SlowLink,
 }
 
-const FAULTS: [Fault; 4] = [Fault::Kill, Fault::KillAll, Fault::Pause, Fault::Partition];
+const FAULTS: [Fault; 5] = [
+    Fault::Kill,
+    Fault::KillAll,
+    Fault::Pause,
+    Fault::Partition,
+    Fault::SlowLink,
+];
 
 impl Nemesis {
     /// Tests `nodes` nodes of `program`, which has the server's commands. `words` turns a request
@@ -292,6 +301,10 @@ impl Round<'_> {
                 self.totals.add(Count::Partition);
                 self.clients.note(partition.to_string());
             }
+            Fault::SlowLink => {
+                self.processes.proxies.slow_down(Some(victim));
+                self.clients.note(format!("the link to n{victim} is slow"));
+            }
         }
         let end = Instant::now() + Duration::from_millis(self.rng.u64(500..2000));
         while Instant::now() < end {
@@ -310,6 +323,7 @@ impl Round<'_> {
 
     /// Ends all faults, and waits until every client is served.
     fn recover(&mut self) -> Result<(), Abort> {
+        self.processes.proxies.slow_down(None);
         self.processes.heal()?;
         self.clients
             .note("all nodes run, and all links work".into());

@@ -1,4 +1,4 @@
-//! UDP proxies between the nodes, which make partitions without any privilege.
+//! UDP proxies between the nodes, which make partitions and slow links without any privilege.
 //!
 //! Each node listens at a private address, and its peers know only that of its proxy. A datagram
 //! for a node arrives at that node's proxy, and leaves from the sender's. So each node sees its
@@ -17,6 +17,8 @@ use crate::partition::Partition;
 
 /// The time within which a proxy notices that it is to stop.
 const POLL: Duration = Duration::from_millis(100);
+/// The time that each datagram takes on a slow link, while the later ones wait.
+const SLOW_DATAGRAM: Duration = Duration::from_millis(4);
 
 /// One proxy for each node. Dropping this value stops them.
 pub(super) struct Proxies {
@@ -28,6 +30,8 @@ struct Shared {
     sockets: Vec<UdpSocket>,
     private: Vec<SocketAddr>,
     partition: Mutex<Partition>,
+    /// For each node, true if the link to it is slow.
+    is_slow: Vec<AtomicBool>,
     dropped: AtomicU64,
     is_stopping: AtomicBool,
 }
@@ -47,6 +51,7 @@ impl Proxies {
                 sockets,
                 private,
                 partition: Mutex::default(),
+                is_slow: (0..nodes).map(|_| AtomicBool::new(false)).collect(),
                 dropped: AtomicU64::new(0),
                 is_stopping: AtomicBool::new(false),
             }),
@@ -79,6 +84,13 @@ impl Proxies {
             .unwrap_or_else(PoisonError::into_inner) = partition;
     }
 
+    /// Makes the link to one node slow, and all others fast.
+    pub(super) fn slow_down(&self, victim: Option<usize>) {
+        for (node, is_slow) in self.shared.is_slow.iter().enumerate() {
+            is_slow.store(victim == Some(node), Ordering::Relaxed);
+        }
+    }
+
     /// The number of datagrams that partitions have dropped.
     pub(super) fn dropped(&self) -> u64 {
         self.shared.dropped.load(Ordering::Relaxed)
@@ -102,6 +114,9 @@ impl Shared {
             if partition.drops(NodeId(from as u64), NodeId(to as u64)) {
                 self.dropped.fetch_add(1, Ordering::Relaxed);
             } else {
+                if self.is_slow[to].load(Ordering::Relaxed) {
+                    thread::sleep(SLOW_DATAGRAM);
+                }
                 // A datagram that cannot be sent is lost, as on any network.
                 let _ = self.sockets[from].send_to(&buffer[..length], self.private[to]);
             }
