@@ -94,7 +94,7 @@ enum Fault {
     KillAll,
     Pause,
     Partition,
-    /// A node lags behind the others while it still serves, which is when reads can be stale.
+    /// Delays the datagrams to one node. It lags but still serves, so a stale read can show.
     SlowLink,
 }
 
@@ -323,7 +323,6 @@ impl Round<'_> {
 
     /// Ends all faults, and waits until every client is served.
     fn recover(&mut self) -> Result<(), Abort> {
-        self.processes.proxies.slow_down(None);
         self.processes.heal()?;
         self.clients
             .note("all nodes run, and all links work".into());

@@ -75,6 +75,7 @@ impl Processes {
     /// Ends all faults: resumes the paused nodes, starts the dead ones, and ends the partition.
     pub(super) fn heal(&mut self) -> io::Result<()> {
         self.proxies.set(Partition::default());
+        self.proxies.slow_down(None);
         for (node, child) in self.children.iter_mut().enumerate() {
             if let Some(child) = child {
                 kill_process(Pid::from_child(child), Signal::CONT)?;
