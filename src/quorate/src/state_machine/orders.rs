@@ -102,7 +102,7 @@ pub fn orders<S: StateMachine, H: Holds>(
         })
 }
 
-/// The program has only the checker's commands, since the model has nothing to deploy.
+/// Makes `orders(..).main()` a program with commands such as `check` and `trace`, but not `serve`.
 impl<S: StateMachine> Main for ClusterModel<Applying<S>, NoGhost> {
     fn main_with(self, others: impl IntoIterator<Item = Check>) -> ExitCode {
         cli::Main::main_with(self, others)

@@ -277,7 +277,7 @@ fn a_pipeline_that_is_still_arriving_does_not_begin_with_tryagain() {
     assert!(second == ":1" || is_retryable(&second), "{second}");
 }
 
-/// Libraries send a whole pipeline again if the connection is closed, or if they cannot send.
+/// Redis clients resend a whole pipeline if the connection is closed, or if a send blocks.
 #[test]
 fn a_client_that_sends_without_reading_is_neither_blocked_nor_closed() {
     let mut cluster = Cluster::init(1, "");

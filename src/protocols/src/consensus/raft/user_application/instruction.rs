@@ -27,7 +27,7 @@ pub enum Instruction<S: StateMachine> {
     Batch(Vec<Encoded<S::Command>>),
     /// A larger batch, whose reply tells its place in the log.
     Group {
-        /// These are executed in order, until their replies exceed
+        /// The commands, which are executed in order until their replies exceed
         /// [`GROUP_REPLY_BYTES`](crate::values::kv::GROUP_REPLY_BYTES).
         commands: Packed<Encoded<S::Command>>,
         /// If there is one, nothing is executed unless a leader of this term has logged the group.
@@ -65,8 +65,8 @@ pub enum Applied<S: StateMachine> {
     Batch(Vec<Self>),
     /// The index of a group's entry, and the replies to its first commands.
     Group(Index, Packed<Self>),
-    /// The command was meant for another term than this one, in which it was logged. Nothing
-    /// changed.
+    /// The caller required a certain term, but the command was logged in the term given here.
+    /// Nothing changed.
     OtherTerm(Term),
 }
 
